@@ -5,7 +5,6 @@
 
 mod consent;
 mod include;
-#[doc(hidden)]
 pub mod managed;
 mod member;
 pub(crate) mod peer_statements;

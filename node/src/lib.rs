@@ -37,7 +37,6 @@ pub mod action;
 pub mod adapters;
 pub mod app;
 pub mod config;
-#[doc(hidden)]
 pub mod consent;
 pub mod drill;
 pub mod execute;

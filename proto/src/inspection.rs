@@ -18,7 +18,6 @@ use quorate_platform::tls::{self, CertificateInfo, TlsMaterial};
 /// The most checks of one inspection. The least severe are replaced by one that has their worst result.
 pub const CHECKS_MAX: usize = 32;
 /// The first part of the name of a [`HostCheck::not_tried`].
-#[doc(hidden)]
 pub const NOT_TRIED: &str = "not-tried";
 /// The longest fact or fix, in bytes.
 const TEXT_BYTES_MAX: usize = 600;
@@ -57,7 +56,6 @@ impl HostCheck {
     }
 
     /// Returns a warning that the steps behind the check `name` have not run on this host.
-    #[doc(hidden)]
     pub fn not_tried(name: &str, why: &str, fix: impl Into<String>) -> Self {
         Self::warning(&format!("{NOT_TRIED}:{name}"), format!("not tried: {why}"), fix)
     }
@@ -223,7 +221,6 @@ fn validity(name: &str, certificate: Option<&CertificateInfo>, fix: &str) -> Hos
 }
 
 /// Returns the check `name` of the certificate `subject`, which is valid until `end`.
-#[doc(hidden)]
 pub fn expiry(name: &str, subject: &str, end: SystemTime, fix: &str) -> HostCheck {
     let days = |span: Duration| match span.as_secs() / DAY_SECONDS {
         0 => "less than a day".to_owned(),

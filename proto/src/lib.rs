@@ -27,13 +27,10 @@ pub mod exit_code;
 pub mod foreign;
 pub mod grpc_code;
 pub mod inspection;
-#[doc(hidden)]
 pub mod names;
 pub mod page;
-#[doc(hidden)]
 pub mod pauses;
 pub mod pb;
-#[doc(hidden)]
 pub mod planner;
 pub mod problem;
 pub mod record;

@@ -48,7 +48,6 @@ const WITHIN: Duration = Duration::from_secs(60);
 
 /// The result of one run.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Report {
     pub clusters: usize,

@@ -22,7 +22,6 @@ const FACTOR: usize = 10;
 
 /// The result of one run.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The callers with which most is done.
     pub callers: usize,

@@ -58,7 +58,6 @@ impl Options {
 
 /// One recovery on the idle host, and on the saturated one.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Recovery {
     pub name: &'static str,
@@ -69,7 +68,6 @@ pub struct Recovery {
 
 /// The Raft terms that began during the load.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Elections {
     /// One count for each deployment.
@@ -87,7 +85,6 @@ impl Elections {
 
 /// The result of one run.
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Report {
     /// The highest ratio of any recovery; `None` if one failed, or none was measured.

@@ -3,7 +3,6 @@
 //! [`crate::incarnation`] recovers Quorate's own coordinators instead.
 
 pub(crate) mod compat;
-#[doc(hidden)]
 pub mod read;
 mod restriction;
 mod start_plan;
@@ -22,7 +21,6 @@ use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, GetStatusResponse};
 use quorate_proto::planner::plan;
 
 pub use self::restriction::{Restriction, in_context, restrictions, restrictions_by};
-#[doc(hidden)]
 pub use self::ungated::ungated_hosts;
 pub use self::view::{Action, Condition, Recovery, Step, Survivor};
 use crate::failure::Failure;
@@ -54,7 +52,6 @@ pub async fn advise_by(
 }
 
 /// Like [`advise_by`], and also returns the members' conditions.
-#[doc(hidden)]
 pub async fn examine(
     session: &Session,
     status: &GetStatusResponse,

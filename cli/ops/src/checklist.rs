@@ -37,7 +37,6 @@ pub enum CheckStatus {
 /// One check and its result.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Checked {
     /// The name of the check.
     pub check: String,

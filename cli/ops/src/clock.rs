@@ -37,7 +37,6 @@ pub fn ms_of(span: Duration) -> u64 {
 }
 
 /// Converts a timestamp to milliseconds since 1970. Earlier times do not occur in a log.
-#[doc(hidden)]
 pub fn timestamp_ms(time: Option<&Timestamp>) -> Option<u64> {
     let time = time?;
     let seconds = u64::try_from(time.seconds).ok()?;

@@ -114,7 +114,6 @@ fn copies(session: &Session) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Returns the cluster that `draft` names.
-#[doc(hidden)]
 pub fn cluster_of(draft: &Draft) -> Result<ClusterId, Failure> {
     let invalid = |error| Failure::unverified(format!("the draft's cluster is invalid: {error}"));
     draft.cluster.parse().map_err(invalid)
@@ -171,7 +170,6 @@ pub async fn declaration(draft: &Draft, session: &Session) -> Result<Vec<String>
 }
 
 /// Like [`declaration`], but returns the planner's own value.
-#[doc(hidden)]
 pub async fn planned_declaration(draft: &Draft, session: &Session) -> Result<Declare, Failure> {
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
     let status = session.client.get_status(request).await?;

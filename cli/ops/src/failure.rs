@@ -43,7 +43,6 @@ macro_rules! local_reasons {
     ($($variant:ident = $word:literal, $kind:ident, $meaning:literal;)*) => {
         /// A reason that arises in this program, not in a coordinator.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        #[non_exhaustive]
         pub enum LocalReason {
             $(#[doc = $meaning] $variant,)*
         }
@@ -120,7 +119,6 @@ pub struct Failure(Box<Facts>);
 /// The content of a failure.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Facts {
     /// The kind, which tells a caller how to react.
     #[serde(skip)]

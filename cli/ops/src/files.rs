@@ -170,7 +170,6 @@ pub fn read_charter(path: &Path) -> Result<Charter, Failure> {
 }
 
 /// Reads a charter and its signatures, if any. Nothing is verified.
-#[doc(hidden)]
 pub fn read_amendment(path: &Path) -> Result<Signed<Charter>, Failure> {
     let bytes = read_note(path)?;
     let wrong = |error: &dyn std::error::Error| {

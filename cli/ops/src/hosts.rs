@@ -19,7 +19,6 @@ use crate::{files, incarnation};
 /// The state of one coordinator or agent.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Process {
     /// `coordinator ID`, or `agent`.
     pub name: String,

@@ -21,12 +21,10 @@ pub mod draft;
 pub mod evidence;
 pub mod failure;
 pub mod files;
-#[doc(hidden)]
 pub mod guide;
 pub mod hosts;
 pub mod incarnation;
 pub mod join;
-#[doc(hidden)]
 pub mod mailbox;
 pub mod names;
 pub mod permit;

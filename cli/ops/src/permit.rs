@@ -51,13 +51,11 @@ pub fn apply(config: &Config, notes: &[PathBuf]) -> Result<BTreeSet<KeyName>, Fa
 }
 
 /// Returns the topic of the letters that hold permits for `member`.
-#[doc(hidden)]
 pub fn topic(cluster: &ClusterId, member: &MemberId) -> String {
     format!("permit/{cluster}/{member}/")
 }
 
 /// Like [`apply`], with the newest permit that operators have left in the coordinators' mailboxes.
-#[doc(hidden)]
 pub async fn apply_shared(
     config: &Config,
     timeout: Duration,

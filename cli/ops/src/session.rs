@@ -30,7 +30,6 @@ pub(crate) const ACCEPT_WITHIN: Duration = Duration::from_millis(500);
 
 /// The caller's connection options.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Options {
     /// The coordinators, each as `ID=HOST:PORT`; empty for those of the context.
     pub endpoints: Vec<String>,
@@ -62,7 +61,6 @@ impl Options {
 
 /// The resolved connection settings. Nothing is connected yet.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Context {
     /// The coordinators.
     pub endpoints: Vec<Endpoint>,
@@ -200,7 +198,6 @@ fn endpoints(words: &[String]) -> Result<Vec<Endpoint>, Failure> {
 }
 
 /// A client with the settings of one command. It connects on first use.
-#[non_exhaustive]
 pub struct Session {
     /// The client; follows the leader.
     pub client: Client,
@@ -293,7 +290,6 @@ impl Session {
 
     /// Learns the TLS authorities of parties that have joined. Call it before a call that needs the
     /// leader or every coordinator, which also reports any failure.
-    #[doc(hidden)]
     pub async fn learn_authorities(&self) {
         if self.authorities.as_ref().is_some_and(|authorities| authorities.are_pinned) {
             drop(Box::pin(self.read_charter(Consistency::Stale.into())).await);

@@ -22,7 +22,6 @@ const REREAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The reason why [`Coordinator::check`] fails.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum CheckError {
     /// A start would fail with this error.
     #[error(transparent)]

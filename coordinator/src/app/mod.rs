@@ -17,7 +17,6 @@ mod replica;
 mod running;
 mod serve;
 pub mod shutdown;
-#[doc(hidden)]
 pub mod suspended;
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};

@@ -22,7 +22,6 @@ const FILE_KEYS: [&str; 7] = [
 ];
 
 /// `quorate-sinks/v1`.
-#[doc(hidden)]
 #[derive(Serialize, Deserialize)]
 pub struct SinksCopy {
     pub format: String,
@@ -67,7 +66,6 @@ impl SinksCopy {
 
 impl Settings {
     /// Reads the configuration file and its secrets again, and returns them as a [`SinksCopy`] in JSON.
-    #[doc(hidden)]
     pub fn export(&self) -> Result<Vec<u8>, String> {
         let mut copy = SinksCopy {
             format: SinksCopy::FORMAT.to_owned(),

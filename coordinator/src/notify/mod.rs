@@ -35,7 +35,6 @@ use quorate_proto::{boot_wait::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
 pub use self::export::SinksCopy;
 pub(crate) use self::service::is_up;
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};

@@ -34,7 +34,6 @@ const TOKEN_BYTES_MIN: usize = 16;
 
 /// Invalid settings.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum SettingsError {
     /// The file cannot be read or parsed.
     #[error(transparent)]

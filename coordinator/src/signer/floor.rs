@@ -23,7 +23,6 @@ const BYTES_MAX: u64 = 64 * 1024;
 
 /// The smallest head that a coordinator may serve.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct HeadFloor {
     path: PathBuf,
     saved: Option<Checkpoint>,

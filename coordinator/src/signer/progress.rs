@@ -12,7 +12,6 @@ const TELL_EVERY: Duration = Duration::from_secs(5);
 
 /// The signer's readiness. A coordinator serves requests before it can cosign.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Progress {
     /// Whether it would cosign a new valid leaf.
     pub can_cosign: bool,

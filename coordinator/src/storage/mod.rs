@@ -2,7 +2,6 @@
 
 pub mod catalog;
 pub mod create;
-#[doc(hidden)]
 pub mod ignored;
 pub(crate) mod letters;
 mod notes;
@@ -12,9 +11,7 @@ pub mod readings;
 pub mod records;
 pub mod recovered;
 pub mod replay;
-#[doc(hidden)]
 pub mod rolled_back;
 pub mod store_watch;
 pub mod survivor;
-#[doc(hidden)]
 pub mod suspension;

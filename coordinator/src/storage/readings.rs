@@ -30,7 +30,6 @@ pub(crate) fn save(data_dir: &Path, all: &[Signed<ReadingNote>]) -> io::Result<(
 }
 
 /// Reads the saved marks; none if there is no file. The signatures are not verified.
-#[doc(hidden)]
 pub fn read_data(data_dir: &Path) -> io::Result<Vec<Signed<DataNote>>> {
     notes::read(&data_dir.join(MARKS_FILE), MARKS_HEADER, BYTES_MAX)
 }

@@ -44,7 +44,6 @@ impl Unreadable {
 
 /// The contents of a survivor's store.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Survey {
     /// The largest head that certifies stored leaves, and the charter in force there.
     pub certified: Option<(CosignedHead, Charter)>,

@@ -12,7 +12,6 @@ pub mod presence;
 pub(crate) mod readings;
 pub(crate) mod restrictions;
 pub(crate) mod slow_start;
-#[doc(hidden)]
 pub mod suspension;
 pub(crate) mod timers;
 pub(crate) mod verdicts;

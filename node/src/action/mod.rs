@@ -10,7 +10,6 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
-#[doc(hidden)]
 pub mod chain;
 pub(crate) mod fencing;
 mod forecast;
@@ -48,7 +47,6 @@ use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
-#[doc(hidden)]
 pub use self::reader::DiskOpener;
 pub(crate) use self::reader::LIMIT;
 pub use self::reader::MemberReader;
@@ -667,7 +665,6 @@ pub trait RestartJudge: Send + Sync + fmt::Debug {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>);
 
     /// Lets a working member hand its duties over, just before the restart stops it.
-    #[doc(hidden)]
     async fn before_stop(&self, _order: &Order) {}
 
     /// Compares the restarted member with `before`. It may wait up to `deadline` for it to catch up.

@@ -17,7 +17,6 @@ pub(crate) const PREFLIGHT_MAX: Duration = Duration::from_secs(120);
 ///
 /// Taking them has no effect on the target. `None` means that the adapter cannot tell.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Preflight {
     /// The conditions that must hold before the action starts.
     pub preconditions: Vec<Precondition>,

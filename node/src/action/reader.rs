@@ -18,7 +18,6 @@ use crate::host::OtherData;
 pub(crate) const LIMIT: &str = "limit";
 
 /// A reader of a stopped member that may change its files, as a crash recovery does.
-#[doc(hidden)]
 #[async_trait]
 pub trait DiskOpener: Send + Sync {
     /// Reads the disk for something that an operator asked for. [`MemberReader::read_disk`] then gives
@@ -48,43 +47,36 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
 
     /// Looks for a cause of the system's own, while the member runs but cannot be read, does not
     /// participate or takes no writes, and its reading names none. It changes nothing.
-    #[doc(hidden)]
     async fn diagnose(&self, _deadline: Duration) -> Option<Trouble> {
         None
     }
 
     /// Looks for a cause of the system's own for which a start of the stopped member would fail.
-    #[doc(hidden)]
     async fn start_obstacle(&self, _deadline: Duration) -> Option<Trouble> {
         None
     }
 
     /// Looks for a cause of the system's own for which the last start has failed. It prevents no start.
-    #[doc(hidden)]
     async fn explain_failed_start(&self, _deadline: Duration) -> Option<Trouble> {
         None
     }
 
     /// Returns the exit code with which the member answers a request to stop, if it is unusual.
-    #[doc(hidden)]
     fn stop_code(&self) -> Option<u8> {
         None
     }
 
     /// Returns the PEM files of the certificates that the member presents.
-    #[doc(hidden)]
     async fn certificates(&self) -> Vec<PathBuf> {
         Vec::new()
     }
 
     /// Returns a check for each of the system's limits that applies to this member. It changes nothing.
-    #[doc(hidden)]
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
         Vec::new()
     }
 
     /// Returns every directory in which the member's program keeps data, if it can have several.
-    #[doc(hidden)]
     async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
         Vec::new()
     }
@@ -102,13 +94,11 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
 
     /// Returns how wrong data could displace a better copy. By default it does so in a quorum if the
     /// system has declarations, and otherwise not at all.
-    #[doc(hidden)]
     fn replication(&self) -> Option<Replication> {
         None
     }
 
     /// Returns the reader that may write, if only such a one can tell a stopped member's position.
-    #[doc(hidden)]
     fn disk_opener(&self) -> Option<&dyn DiskOpener> {
         None
     }
@@ -135,7 +125,6 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     }
 
     /// Returns the further directories whose contents are replaced together with the main one's.
-    #[doc(hidden)]
     async fn other_data(&self) -> Result<Vec<OtherData>, String> {
         Ok(Vec::new())
     }

@@ -20,7 +20,6 @@ use crate::host::GateConfig;
 
 /// The roles that an adapter has. A wrapper passes on the whole value, so it cannot omit a method.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each field is the role that its type describes")]
 pub struct Roles<'a> {
     pub cluster: Option<&'a dyn ClusterView>,
@@ -29,14 +28,11 @@ pub struct Roles<'a> {
     pub bans: Option<&'a dyn Bans>,
     pub reader: Option<&'a dyn MemberReader>,
     pub starts: Option<&'a dyn Starts>,
-    #[doc(hidden)]
     pub chain: Option<&'a dyn Chain>,
-    #[doc(hidden)]
     pub rehearsal: Option<&'a dyn AloneSteps>,
 }
 
 /// The directories that a recovery writes.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct Footprint {
     /// Those with the member's data.
@@ -50,7 +46,6 @@ pub struct Footprint {
 /// The role of an adapter whose start alone or promotion can be rehearsed.
 ///
 /// The steps change the data and ask for no permission, so only a sandbox may run them.
-#[doc(hidden)]
 #[async_trait]
 pub trait AloneSteps: Send + Sync + fmt::Debug {
     /// Asks for the directories. It changes nothing.
@@ -160,7 +155,6 @@ pub trait Starts: Send + Sync + fmt::Debug {
 
     /// Runs the steps that follow the member's starts and the other members' rejoins, if the system has
     /// any. It runs for as long as the agent does.
-    #[doc(hidden)]
     async fn tend_member(&self) {}
 }
 
@@ -193,7 +187,6 @@ pub trait Bans: Send + Sync + fmt::Debug {
     async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String>;
 
     /// Describes whatever would keep this agent from finding or enforcing a ban. It changes nothing.
-    #[doc(hidden)]
     async fn obstacles(&self, deadline: Duration) -> Vec<String> {
         let failure = self.listed(&[], deadline).await.err();
         Vec::from_iter(failure.map(|why| format!("the ban list cannot be read: {why}")))

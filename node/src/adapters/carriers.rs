@@ -241,7 +241,6 @@ impl Adapters {
     }
 
     /// Sets the owner's settings, which then apply whatever the charter says.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_consent(self, settings: Consent) -> Self {
         Self { consent: HostConsent::new(settings), ..self }

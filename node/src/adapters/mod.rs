@@ -17,7 +17,6 @@ pub use crate::host::orphan::kill_orphans;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
 pub use crate::remediations::declare::readmit::ReadmitAdapter;
-#[doc(hidden)]
 pub use crate::remediations::declare::readmit::seat_conditions;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
 pub use crate::remediations::restart::process::ProcessAdapter;

@@ -10,7 +10,6 @@ use crate::host::confirmations::{Check, Unreliable};
 use crate::probe::Probe;
 
 /// Registers the probes, and reads the record. The adapters have registered their own checks.
-#[doc(hidden)]
 pub fn open_checks(config: &Config, charter: &Charter, adapters: &Adapters, is_new_agent: bool) {
     let (checks, configured) = (adapters.agent().confirmations(), probes::configured(config));
     for (member, probe) in &configured {

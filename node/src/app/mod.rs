@@ -21,7 +21,6 @@ mod parts;
 mod peer_minimum;
 mod probes;
 mod pulse;
-#[doc(hidden)]
 pub mod rehearsal;
 mod reload;
 mod shared;
@@ -47,12 +46,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
 pub use self::confirmations::open_checks;
 use self::coordinators::Coordinators;
 use self::fences::{FenceProbe, Fenced};
 use self::first_start::FirstStart;
-#[doc(hidden)]
 pub use self::health::{ProcessState, Signs};
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, identify, pinned_charter, shelf, stopper, tell_gaps};

@@ -16,7 +16,6 @@ use crate::playbook::Registry;
 
 /// The reason why a check or a reload fails.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum CheckError {
     /// A start would fail with this error.
     #[error(transparent)]

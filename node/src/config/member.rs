@@ -6,18 +6,15 @@ use crate::toolkit::service_commands::{MemberCommands, RunState};
 
 /// The member of `[adapter.service]`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct MemberService(MemberCommands);
 
 impl Config {
     /// Returns whether a systemd unit runs the member.
-    #[doc(hidden)]
     pub fn has_unit(&self) -> bool {
         matches!(self.remains().manager, Some(Manager::Unit(_)))
     }
 
     /// Starts the member's unit, if it has one, and returns whether it was running already.
-    #[doc(hidden)]
     pub async fn start_unit(&self) -> Option<Result<bool, String>> {
         let Manager::Unit(unit) = self.remains().manager? else { return None };
         let start = async {

@@ -10,7 +10,6 @@ use crate::config::ConfigError;
 /// The addresses at which the agents of one cluster ask each other for statements.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PeerStatementsConfig {
     /// This agent's listener.
     pub listen: SocketAddr,
@@ -22,7 +21,6 @@ pub struct PeerStatementsConfig {
 /// Another agent's listener.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PeerAgent {
     /// The last part of the agent's key name.
     pub agent: String,

@@ -22,7 +22,6 @@ pub(crate) use self::host::{HostConsent, decision_of};
 
 /// The condition under which a host executes a kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rule {
     /// Nothing but the decision.
     Allow,
@@ -83,7 +82,6 @@ fn way_forward(kind: Kind, operators: &[String]) -> String {
 
 /// A host's settings: the table `[consent]`. The default has no operator and the default rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Consent {
     /// `None` if the settings leave them to the first charter with parties.
     operators: Option<Vec<VerifierKey>>,

@@ -5,7 +5,6 @@
 //! stops when a decision takes the slot, and starts again afterwards. Requests and votes travel as
 //! facts; see [`quorate_attest::drill`].
 
-#[doc(hidden)]
 pub mod recovery;
 mod reports;
 mod restore;

@@ -7,9 +7,7 @@ use super::disk::WrongData;
 use super::refusal::Refusal;
 
 /// The reason why the gate is closed. Nothing was started or changed.
-#[doc(hidden)]
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Closed {
     /// Another host has replaced this one. Nothing lifts this (*one-writer*).
     Replaced { member: MemberId },

@@ -112,7 +112,6 @@ impl Gate {
     }
 
     /// Says that `launch` follows an open gate. Only then may the disk be read in a way that writes.
-    #[doc(hidden)]
     #[must_use]
     pub fn before(mut self, launch: Launch) -> Self {
         self.disk.launch = Some(launch.behind_gate().unwrap_or(launch));
@@ -146,7 +145,6 @@ impl Gate {
 
     /// Forgets a request that is an hour old, and returns whether it did. A wait without a limit calls
     /// this before each decision.
-    #[doc(hidden)]
     pub fn drop_old_request(&mut self) -> bool {
         self.offline.drop_old_request()
     }
@@ -166,14 +164,12 @@ impl Gate {
     }
 
     /// Returns whether the agent's state predates this host's boot.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unheard(&self) -> bool {
         self.known(LogTime::MAX).is_ok_and(|known| !known.is_heard)
     }
 
     /// Returns whether this host knows of a hold, an isolation or a tombstone of its member.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_barred(&self) -> bool {
         let Who { cluster, member, .. } = &self.who;
@@ -185,14 +181,12 @@ impl Gate {
 
     /// Returns whether every start passes unchecked, because the host is only watched. A gate that knows
     /// of a hold, an isolation or a tombstone still refuses.
-    #[doc(hidden)]
     #[must_use]
     pub fn stands_aside(&self, config: &Config) -> bool {
         arming::read(&config.file) == HostMode::Watching && !self.is_barred()
     }
 
     /// Returns the newest charter that this host has verified.
-    #[doc(hidden)]
     #[must_use]
     pub fn newest_charter(&self) -> Charter {
         let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
@@ -244,7 +238,6 @@ impl Gate {
     }
 
     /// Like [`Self::decide`], but each cause has a variant of its own.
-    #[doc(hidden)]
     pub fn decide_with_cause(&self, means: Means<'_>) -> Result<Allowed, Closed> {
         let mut openings = if self.disk.launch.is_some() { OPENINGS_MAX } else { 0 };
         loop {

@@ -32,15 +32,11 @@ mod unsettled;
 pub(crate) mod used;
 mod wire;
 
-#[doc(hidden)]
 pub use self::arming::{ask_limits, ask_participation, ask_to_read_stopped};
-#[doc(hidden)]
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
-#[doc(hidden)]
 pub use self::closed::Closed;
 pub use self::decide::{Allowed, Gate, Means, Start};
-#[doc(hidden)]
 pub use self::disk::{Awaited, WrongData, refuses_restart};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};

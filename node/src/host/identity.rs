@@ -23,7 +23,6 @@ const BYTES_MAX: u64 = 4_096;
 
 /// What the charter in force says about a host's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum KeyStanding {
     /// It is listed.
     Listed,

@@ -2,7 +2,6 @@
 //! shares with the gate.
 
 pub(crate) mod activity;
-#[doc(hidden)]
 pub mod arming;
 mod boot;
 pub(crate) mod certificate;
@@ -31,12 +30,9 @@ pub(crate) mod volume;
 pub use self::boot::Boot;
 pub use self::disk_identity::{Contents, GateConfig, Place};
 pub use self::held::Starting;
-#[doc(hidden)]
 pub use self::other_data::OtherData;
-#[doc(hidden)]
 pub use self::program::cause_lines;
 pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
 };
-#[doc(hidden)]
 pub use self::supervisor::{enable_member_parents, run_member_parent};

@@ -15,9 +15,7 @@ const HEADER: &str = "quorate-other-data/v1\n";
 pub(crate) const IN_BACKUP: &str = "quorate-other-data";
 
 /// A further directory with a member's data. It may hold other files too.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OtherData {
     pub(crate) path: PathBuf,
     /// Glob patterns for the names of the entries that are the member's.

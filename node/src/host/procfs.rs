@@ -42,7 +42,6 @@ impl Running {
     }
 
     /// Returns whether the process is a gate that has yet to become its member.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_at_gate(self) -> bool {
         let words = command_line(self.pid);

@@ -20,7 +20,6 @@ use crate::probe::detect::PeerFact;
 
 /// The agents' last reports on a cluster's members.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Sightings {
     pub(crate) facts: Vec<PeerFact>,
     /// The members that have never run, each with the agent that says so.
@@ -234,7 +233,6 @@ pub trait Quorum: Send + Sync + fmt::Debug {
 
     /// Submits this agent's memory of its member's data, and fetches those of the cluster, unverified
     /// and perhaps several of one agent. One coordinator's answer is enough.
-    #[doc(hidden)]
     async fn data_notes(
         &self,
         _cluster: &ClusterId,

@@ -31,7 +31,6 @@ impl Fence {
 
     /// Like [`Self::read`], but tells a denial, `Ok(None)`, from a failure. `ipmitool` and the fence
     /// agents exit with 1 after a failed login, so a denial must also be free of error output.
-    #[doc(hidden)]
     pub async fn ask(&self, deadline: Duration) -> Result<Option<Digest>, String> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
         let program = Program { stdout, ..Program::new(&self.command) };

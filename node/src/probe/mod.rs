@@ -88,7 +88,6 @@ impl Reading {
 
 /// A reading, with the reason if the member's health could not be checked.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Examination {
     /// The reading.
     pub reading: Reading,

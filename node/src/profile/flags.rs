@@ -8,7 +8,6 @@ use thiserror::Error;
 
 /// The values of the flags that were given, by name, such as `--data-dir`.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Flags(BTreeMap<String, Vec<String>>);
 
 impl Flags {
@@ -70,7 +69,6 @@ impl Flags {
 /// A mistake in the flags.
 #[derive(Debug, Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct FlagError {
     message: String,
     /// The next step.

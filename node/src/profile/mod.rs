@@ -51,7 +51,6 @@ pub(crate) use shipped;
 
 /// The description of a guarded system. Every part but the name is optional.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Profile {
     /// The adapter's name in the charter, and that of its table `[adapter.NAME]`.
     pub name: Cow<'static, str>,
@@ -73,7 +72,6 @@ pub struct Profile {
     /// A port that implies this system under any adapter, and the probe that `init` then writes.
     pub port_probe: Option<(u16, Cow<'static, str>)>,
     /// The unit of its positions, in the plural, in which voters read a loss.
-    #[doc(hidden)]
     pub position_unit: Option<&'static str>,
     /// The recovery of a dead cluster from one survivor.
     pub declaration: Option<Declaration>,
@@ -129,7 +127,6 @@ impl Profile {
 
 /// What a test of a built-in system needs besides its [`Template`].
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct TestRecipe {
     /// The programs that must be installed.
     pub programs: Vec<String>,
@@ -138,7 +135,6 @@ pub struct TestRecipe {
     /// Further flags of `init`.
     pub flags: &'static [&'static str],
     /// The name of the signal that stops a member without waiting for its clients.
-    #[doc(hidden)]
     pub stop_signal: &'static str,
     /// The settings of a system file's `[test]`, without `command`.
     pub commands: String,
@@ -146,7 +142,6 @@ pub struct TestRecipe {
 
 /// The way a system executes `declare-dead`.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Declaration {
     /// The default `method`.
     pub method: Cow<'static, str>,
@@ -170,7 +165,6 @@ impl Declaration {
 
 /// A parameter of a declaration that adds to the survivor's position.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Bump {
     /// Its key.
     pub param: Cow<'static, str>,

@@ -49,7 +49,6 @@ impl fmt::Debug for Credentials {
 /// A refused `tls` or `auth` setting.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{key} = {value:?}: {why}")]
-#[non_exhaustive]
 pub struct AccessInvalid {
     /// The key, for example `tls.ca`.
     pub key: &'static str,

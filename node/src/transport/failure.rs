@@ -9,7 +9,6 @@ use super::AccessInvalid;
 
 /// The reason why a call has no result.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the variants and fields")]
 pub enum Failure {
     /// The host refused the connection: nothing listens there.

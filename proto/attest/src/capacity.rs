@@ -4,7 +4,6 @@ use crate::note::{MAX_LINES, MAX_VOTE_LINES};
 
 /// The limits of one version of the rules.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ClusterLimits {
     /// Members of one cluster for which every kind of decision works with every supported agent.
     pub members: usize,

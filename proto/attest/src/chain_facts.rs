@@ -33,7 +33,6 @@ const SETTING_MAX: usize = 64;
 
 /// A chain's validator set, as one node gives it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct VotingPower {
     /// Each member's power, and whether it participates.
     members: BTreeMap<MemberId, (u64, bool)>,
@@ -124,7 +123,6 @@ impl VotingPower {
 /// The number of peers without which a restarted node stays out of consensus, and the peers that it
 /// cannot spare.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PeerMinimum {
     setting: String,
     minimum: usize,

@@ -105,7 +105,6 @@ pub enum CharterError {
 
 /// A limit on the size of a charter. Refusals and alarms use its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Limit {
     /// Members of one cluster. A member has at most one agent.
     MembersPerCluster,
@@ -160,7 +159,6 @@ impl Limit {
 
 /// A limit that a charter exceeds. Its message names the limit and the way forward.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Excess {
     /// The limit.
     pub limit: Limit,

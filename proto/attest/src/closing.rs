@@ -42,7 +42,6 @@ words!(CheckResult { Passed => "passed", Failed => "failed", Unknown => "unknown
 
 /// A check's result with its grounds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Judged {
     /// The result.
     pub result: CheckResult,

@@ -21,10 +21,8 @@ use crate::start::StartKind;
 pub const STAYS_OFF: &str = "stays-off";
 
 /// The parameter by which a readmission requires an empty directory, and its executor's check of that.
-#[doc(hidden)]
 pub const CONTENTS: &str = "contents";
 /// The only value of the parameter [`CONTENTS`].
-#[doc(hidden)]
 pub const EMPTY: &str = "empty";
 
 /// The evidence that a member has stopped.
@@ -288,7 +286,6 @@ impl Readmission {
 
     /// Returns whether a proposal is a `readmit` whose executor must refuse it if the directory holds
     /// anything, or if any data would be lost (rules version 4).
-    #[doc(hidden)]
     pub fn gives_nothing_up(charter: &Charter, proposal: &Proposal) -> bool {
         let says = |key: &'static str, word: &str| {
             proposal.single(key).is_some_and(|it| it.value.as_str() == word && it.extra.is_none())
@@ -300,7 +297,6 @@ impl Readmission {
     }
 
     /// Returns the member that a `readmit` with `method join` adds.
-    #[doc(hidden)]
     pub fn joiner(charter: &Charter, proposal: &Proposal) -> Option<MemberId> {
         if !Self::joins(charter, proposal) {
             return None;

@@ -55,7 +55,6 @@ impl Statement for HostOrder {
 
 /// The reason why a host takes no order from a key.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OrderRefused {
     /// A signature is invalid, or not an operator's.
     #[error(transparent)]

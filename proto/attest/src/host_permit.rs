@@ -10,7 +10,6 @@ use crate::text::{Statement, TextError, TextReader, TextWriter};
 /// `quorate-host-permit/v1`: an operator's statement that no host continues this log under a newer
 /// incarnation. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HostPermit {
     /// The incarnation that may go on.
     pub origin: Origin,

@@ -132,7 +132,6 @@ impl Signed<Abort> {
 
 /// The evidence that an incarnation which an operator signed will never run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Release {
     /// The suspensions whose signed aborts were verified.
     pub aborted: BTreeSet<Suspension>,

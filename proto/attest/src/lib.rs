@@ -52,7 +52,6 @@ pub mod failpoint;
 mod gate_wait;
 pub mod head;
 pub mod history;
-#[doc(hidden)]
 pub mod host_order;
 pub mod host_permit;
 pub mod id;
@@ -91,10 +90,8 @@ pub mod text;
 pub mod tiles;
 mod version;
 pub mod vote;
-#[doc(hidden)]
 pub mod watch;
 mod word;
-#[doc(hidden)]
 pub mod wording;
 
 pub use encoding::hex;

@@ -20,7 +20,6 @@ pub const UNSETTLED_FACT: &str = "unsettled";
 
 /// The kind of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Topic {
     /// The charter's line for an operator's key.
     Operator,
@@ -149,7 +148,6 @@ impl FromStr for Subject {
 
 /// The place of a leaf among all branches of a log, written `INCARNATION.SIZE`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Stamp {
     /// The incarnation; 0 before the first leaf.
     pub incarnation: u64,
@@ -182,7 +180,6 @@ impl FromStr for Stamp {
 
 /// The content of a register.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its last change.
     pub stamp: Stamp,
@@ -237,7 +234,6 @@ impl Entry {
 
 /// The registers that somebody has verified. Its text is the floor, then one line for each entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Memory {
     /// The stamp of the registers without an entry. It is above zero if the stamps were first taken
     /// in the middle of a log, when any earlier leaf may have emptied them.

@@ -28,7 +28,6 @@ const ENDED_MAX: usize = 64;
 
 /// The reason why a statement or a permit does not count.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum OfflineStartRefused {
     /// It names another log, cluster, member, agent or nonce.
     #[error("it was signed for another start")]
@@ -61,7 +60,6 @@ pub enum OfflineStartRefused {
 /// `quorate-peer-statement/v1`: an agent's statement that it knows no tombstone for another member
 /// and has no declaration pending. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct PeerStatement {
     pub origin: Origin,

@@ -32,7 +32,6 @@ pub const PLANNED_PARAM: &str = "planned";
 
 /// The parameter `crashed yes`, with which a `restart` only starts a member that has no process
 /// (rules version 4).
-#[doc(hidden)]
 pub const CRASHED_PARAM: &str = "crashed";
 
 /// The parameter `former <member>/<key id> attest:<how>`, with which operators attest that a member is

@@ -214,7 +214,6 @@ impl NoteSigner {
     }
 
     /// Like [`Self::signed`], but returns the refusal of an external key.
-    #[doc(hidden)]
     pub fn try_signed<S: Statement>(&self, statement: S) -> Result<Signed<S>, SignRefused> {
         let line = self.line(self.try_signature(&statement.text())?);
         Ok(Signed::new(statement, vec![line]))

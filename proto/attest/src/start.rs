@@ -31,23 +31,18 @@ pub const HAS_RUN_WORD: &str = "has-run";
 /// The key of the fact `unstarted <member>`: the agent's own member has never run on its host.
 pub const UNSTARTED_FACT: &str = "unstarted";
 /// The key of the fact `stopped-by-hand <member> [<unit>]`: a person has stopped the agent's own member.
-#[doc(hidden)]
 pub const STOPPED_BY_HAND_FACT: &str = "stopped-by-hand";
 /// The key of the fact `starting <member>`: the agent's own member is starting.
-#[doc(hidden)]
 pub const STARTING_FACT: &str = "starting";
 /// The key of the fact `stopped <member> <digest>`, which is a signed stop.
-#[doc(hidden)]
 pub const STOPPED_FACT: &str = "stopped";
 /// The key of the fact `fenced <member> <digest>`, which is a fencing proof.
-#[doc(hidden)]
 pub const FENCED_FACT: &str = "fenced";
 /// The problem in the reading of a stopped member until its disk has been read.
 pub const DISK_PENDING: &str = crate::wording::DiskProblem::Pending.sentence();
 
 /// The occasion of a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub enum StartKind {
     /// The cluster has never run, and no member holds data.
     First,
@@ -92,7 +87,6 @@ pub fn returning(proposal: &Proposal) -> BTreeSet<MemberId> {
 impl Charter {
     /// Returns how many operators must approve `proposal`, if it is a restart that adopts its member's
     /// data. That gives up the cluster's data, so they are as many as for an irreversible kind.
-    #[doc(hidden)]
     pub fn operators_to_adopt(&self, proposal: &Proposal) -> Option<u32> {
         if !proposal.is_planned_restart() || AcceptedLoss::of(proposal) != AcceptedLoss::Any {
             return None;

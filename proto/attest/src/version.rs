@@ -9,7 +9,6 @@ use crate::capacity::ClusterLimits;
 /// An amendment may raise it and never lowers it. Older versions stay implemented, so that old
 /// logs verify and replay unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Version {
     /// The rules of a charter without a `version` line.
     V1 = 1,

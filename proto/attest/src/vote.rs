@@ -93,7 +93,6 @@ pub struct Veto {
 impl Veto {
     /// Returns the text that all parties sign to veto the same proposal. A void leaf holds one veto note,
     /// so vetoes with different reasons cannot be counted together.
-    #[doc(hidden)]
     #[must_use]
     pub fn joint(&self) -> Self {
         Self { reason: Sentence::none(), ..self.clone() }

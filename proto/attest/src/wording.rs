@@ -17,7 +17,6 @@ use crate::id::Digest;
 ///
 /// A reader's error carries the first three, and the problem of a signed reading the last three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DiskProblem {
     /// The system's data cannot be read from a disk at all. Details may follow.
     Unsupported,
@@ -63,7 +62,6 @@ impl Display for DiskProblem {
 
 /// A cause of the gate's own, in the text of the released `Refusal::DeadByPeer`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum GateCause {
     /// Another host has replaced this one.
     Replaced,
@@ -96,7 +94,6 @@ impl GateCause {
 
 /// The reason why an incident's file has no record of an outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MissingRecord {
     /// The report names no record.
     NoneNamed,
@@ -210,7 +207,6 @@ pub fn with_option(command: &str, option: &str) -> String {
 
 /// The content of a field that suggests a command, such as that of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Suggestion {
     /// The field is empty.
     Nothing,

@@ -16,7 +16,6 @@ use syn::{
 ///
 /// This attribute moves each body into a private method that has one lifetime and no bounds. The
 /// trait's method returns that method's future. The type must belong to the calling crate.
-#[doc(hidden)]
 #[proc_macro_attribute]
 pub fn cache_send_proofs(_: TokenStream, input: TokenStream) -> TokenStream {
     let mut block = parse_macro_input!(input as ItemImpl);

@@ -24,7 +24,6 @@ pub async fn run<T: Send + 'static>(
 }
 
 /// Like [`run`], but uses a separate thread in a single-threaded runtime too.
-#[doc(hidden)]
 pub async fn on_a_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, JoinError> {

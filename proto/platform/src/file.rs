@@ -4,7 +4,6 @@
 //! by its size. These calls block.
 
 mod replace;
-#[doc(hidden)]
 pub mod reserve;
 mod saved;
 

@@ -87,7 +87,6 @@ pub async fn any(addresses: &[&str], limit: Duration) {
 /// The error of [`timeout`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("deadline has elapsed")]
-#[non_exhaustive]
 pub struct Elapsed;
 
 /// Runs `future` for at most `limit`, not counting its waits for a name.

@@ -26,10 +26,8 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 pub use self::info::CertificateInfo;
-#[doc(hidden)]
 pub use self::pins::authority_digest;
 pub use self::renewal::{CertificateRefused, Renewal};
-#[doc(hidden)]
 pub use self::trust::PeerCheck;
 use self::trust::Verifier;
 use crate::file;
@@ -138,7 +136,6 @@ impl TlsMaterial {
     }
 
     /// Like [`Self::follow_charter`], and also accepts the authorities of a signed successor.
-    #[doc(hidden)]
     pub fn follow_charters(&self, charter: &Charter, presented: Option<&Charter>) {
         renewal::update(&self.pins, |pins| pins.after(charter, presented));
     }
@@ -147,7 +144,6 @@ impl TlsMaterial {
     ///
     /// # Errors
     /// The certificate, key and authority do not match.
-    #[doc(hidden)]
     pub fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
         Ok(Arc::new(Verifier { resolver: self.resolver()?, is_mandatory: true }))
     }
@@ -156,7 +152,6 @@ impl TlsMaterial {
     ///
     /// # Errors
     /// The certificate, key and authority do not match.
-    #[doc(hidden)]
     pub fn peer_check(&self) -> Result<PeerCheck, TlsError> {
         Ok(PeerCheck::new(self.resolver()?))
     }

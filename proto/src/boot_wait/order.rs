@@ -17,7 +17,6 @@ impl HostFile {
     ///
     /// # Errors
     /// `note` is no such order under `charter`, or the file cannot be read or written.
-    #[doc(hidden)]
     pub fn take_order(&self, note: &[u8], charter: &Charter, host: u64) -> io::Result<()> {
         let signed = Signed::<HostOrder>::parse(note).map_err(io::Error::other)?;
         signed.check_signer(charter).map_err(io::Error::other)?;
@@ -40,7 +39,6 @@ impl HostFile {
     ///
     /// # Errors
     /// `note` is no such abort under `charter`, or the file cannot be read or written.
-    #[doc(hidden)]
     pub fn take_abort(&self, note: &[u8], charter: &Charter, host: u64) -> io::Result<()> {
         let signed = Signed::<Abort>::parse(note).map_err(io::Error::other)?;
         let mut keys = charter.coordinator.iter();

@@ -18,7 +18,6 @@ const BYTES_MAX: u64 = 128 << 10;
 
 /// The last step of a recovery that reached a data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum HostState {
     /// Collected: it confirms nothing, cosigns nothing and starts no member.
     Suspended,
@@ -44,7 +43,6 @@ impl HostState {
 
 /// The content of a [`HostFile`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HostRecord {
     /// The incarnation that `state` is about.
     pub origin: Origin,
@@ -70,7 +68,6 @@ impl HostRecord {
     }
 
     /// Returns the nonce of the suspension, while it lasts.
-    #[doc(hidden)]
     #[must_use]
     pub fn open_suspension(&self) -> Option<Nonce> {
         self.suspension.filter(|_| self.state == HostState::Suspended)

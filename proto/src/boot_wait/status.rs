@@ -8,7 +8,6 @@ use crate::pb::v1::HostStatus;
 
 /// The state of a [`Wait`](super::Wait). Its text ends with the next step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum WaitStatus {
     /// The charter places this process on no shared host.
     NotShared,

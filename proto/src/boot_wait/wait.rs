@@ -30,7 +30,6 @@ const HOSTS_MAX: usize = 64;
 
 /// The reason why a permit does not count.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 pub enum PermitRefused {
     /// It is not a permit.
     #[error("it is not a host permit: {0}")]

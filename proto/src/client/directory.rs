@@ -17,7 +17,6 @@ const LISTED_MAX: usize = 16;
 
 /// The coordinators of a charter, with the client addresses that it records.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Directory {
     /// The charter's epoch.
     pub epoch: u64,

@@ -63,7 +63,6 @@ impl Client {
     ///
     /// # Errors
     /// See [`CallError`].
-    #[doc(hidden)]
     pub async fn data_notes(
         &self,
         route: Route,

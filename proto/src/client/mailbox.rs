@@ -15,7 +15,6 @@ const PAGES_MAX: usize = 64;
 const COLLECTION_BYTES_MAX: usize = 1 << 30;
 
 /// Returns the topic of the letter for the new host whose ticket has this digest.
-#[doc(hidden)]
 #[must_use]
 pub fn grant_topic(ticket: &Digest) -> String {
     format!("grant/{}", hex(ticket.as_bytes()))
@@ -26,7 +25,6 @@ fn too_much(id: u64, what: &str) -> CallError {
     CallError::Status(Box::new(Status::resource_exhausted(message)))
 }
 
-#[doc(hidden)]
 impl Client {
     /// Stores the caller's letter on `topic`. An empty body withdraws it.
     pub async fn post_letter(&self, id: u64, topic: &str, body: Vec<u8>) -> Result<(), CallError> {

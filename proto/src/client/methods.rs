@@ -202,7 +202,6 @@ impl Client {
     ///
     /// # Errors
     /// A refusal or a timeout.
-    #[doc(hidden)]
     pub async fn observe_at(
         &self,
         coordinator: u64,

@@ -39,7 +39,6 @@ pub use channel::{
 pub use check_ins::CheckIns;
 pub use directory::Directory;
 pub use error::{Attempt, Attempts, CallError};
-#[doc(hidden)]
 pub use mailbox::grant_topic;
 pub use methods::{Answer, request_id};
 pub use nodes::ADDED_MAX;
@@ -263,7 +262,6 @@ impl Client {
     }
 
     /// Prefers the next coordinator, because the last answer did not verify.
-    #[doc(hidden)]
     pub fn prefer_next(&self) {
         self.leave(self.preferred.load(Ordering::Relaxed), Route::Any);
     }

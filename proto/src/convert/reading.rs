@@ -23,7 +23,6 @@ impl ServiceState {
 
 impl ClusterVerdict {
     /// Converts a verdict to its message.
-    #[doc(hidden)]
     pub fn of(verdict: &Verdict) -> Self {
         let state = match verdict.state {
             reading::ServiceState::Serving => ServiceState::Serving,
@@ -44,7 +43,6 @@ impl ClusterVerdict {
     }
 
     /// Returns the step that `command` names.
-    #[doc(hidden)]
     pub fn first_step(&self) -> Option<FirstStep> {
         FirstStep::decode(&self.command)
     }

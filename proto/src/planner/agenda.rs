@@ -13,7 +13,6 @@ use crate::pb::v1::{AgentState, MemberState, Proposal, ProposalState};
 
 /// The proposals to open, vote on or follow for one cluster, while the coordinators have a quorum.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Agenda {
     /// The plan, if the cluster needs one.
     pub plan: Option<RecoveryPlan>,

@@ -12,7 +12,6 @@ use crate::pb::v1::{ClusterStatus, ClusterVerdict, Decision, Fact, Proposal};
 
 /// The ways in which a guarded system recovers, by its profile.
 #[derive(Debug, Clone, Copy, Default)]
-#[non_exhaustive]
 pub struct System {
     /// Whether it recovers by a declaration, after which agents rejoin the other members.
     pub rejoins: bool,
@@ -34,7 +33,6 @@ pub struct System {
 
 /// The coordinators' answers about one cluster.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Answers {
     /// The cluster's members and slot.
     pub status: ClusterStatus,
@@ -97,7 +95,6 @@ impl Answers {
 
 /// The verified decision log. It may be long, so it is downloaded only for the few plans that need it.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct VerifiedLog {
     /// The state after the last leaf.
     pub history: History,

@@ -18,7 +18,6 @@ use crate::pb::v1::{AgentState, MemberState, MemberStatus};
 
 /// The state of one member.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Member {
     /// The member's name.
     pub id: MemberId,

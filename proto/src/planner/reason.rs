@@ -6,7 +6,6 @@ use quorate_attest::reading::data::DiskClass;
 
 /// The trouble that a plan answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Situation {
     NotStarted,
     NeedsColdStart,
@@ -31,7 +30,6 @@ pub enum Situation {
 
 /// The reason for a step. It speaks of the step's member. `act` is the kind and target of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Reason {
     // A member's health, and the system's own member list.
     Cure { detail: String, cure: String },
@@ -133,7 +131,6 @@ pub enum Reason {
 
 /// A warning that comes with a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Caution {
     Behind { member: MemberId, by: u64 },
     UnrelatedData,

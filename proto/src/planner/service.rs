@@ -6,7 +6,6 @@ use crate::pb::v1::{ClusterVerdict, ServiceState};
 
 /// Whether a cluster serves. Only `ClusterReport::verdict` judges that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Service {
     /// The cluster serves, perhaps without some members.
     Serves,

@@ -19,7 +19,6 @@ use crate::pb::v1 as pb;
 
 /// The answer to an operator who asks to start a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StartNeed {
     /// The cluster runs.
     Nothing,
@@ -31,7 +30,6 @@ pub enum StartNeed {
 
 /// A start that can be proposed.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct StartPlan {
     /// The member that starts alone.
     pub survivor: MemberId,
@@ -45,7 +43,6 @@ pub struct StartPlan {
 
 /// One member's part in a start.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct StartPart {
     /// The member's name.
     pub member: MemberId,
@@ -63,7 +60,6 @@ pub struct StartPart {
 
 /// The evidence that a member has stopped for a start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StartEvidence {
     /// The member's agent stops it, and signs this digest or else a new one.
     Stop(Option<Digest>),
@@ -73,7 +69,6 @@ pub enum StartEvidence {
 
 /// The stage of a member that is not ready for a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Pending {
     /// The agent has not signed a stop.
     Stopping,
@@ -83,7 +78,6 @@ pub enum Pending {
 
 /// The reason why a member cannot come back with its data after the survivor has started.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Exclusion {
     /// An operator lists the member as dead.
     Listed(StartEvidence),
@@ -101,7 +95,6 @@ pub enum Exclusion {
 
 /// The reason why no start can be planned. `dead` has the members that are listed as dead so far.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant's description names its fields")]
 pub enum StartRefusal {
     /// A first start needs every agent. These are silent, and not listed as dead.

@@ -17,7 +17,6 @@ use crate::pb::v1::{ClusterVerdict, Decision, DecisionState, Proposal};
 
 /// The way in which a cluster is recovered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Strategy {
     /// A standby replaces the primary.
     Failover,
@@ -29,7 +28,6 @@ pub enum Strategy {
 
 /// The coordinators' answers, with each member classified and the service judged once.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct ClusterState {
     /// The cluster's name.
     pub id: ClusterId,

@@ -8,7 +8,6 @@ use super::reason::{Caution, Reason};
 
 /// One step. Programs act on `operation` and `when`; the other fields explain it to people.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PlannedStep {
     /// The act.
     pub operation: Operation,
@@ -33,7 +32,6 @@ impl PlannedStep {
 
 /// An operator's act. `about` is the member that a step concerns without acting on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "each variant's description names its fields")]
 pub enum Operation {
     /// Run the shell `command` that a member's agent gives as the cure.
@@ -171,7 +169,6 @@ impl Operation {
 
 /// The machine on which a step runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Place {
     /// An operator's own machine.
     Operator,
@@ -185,7 +182,6 @@ pub enum Place {
 
 /// The condition of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum When {
     /// There is no condition.
     Now,
@@ -217,7 +213,6 @@ pub enum When {
 
 /// The trouble that a hold or a restart answers, which becomes its signed reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Symptom {
     /// The cluster has lost its quorum.
     QuorumLost,
@@ -231,7 +226,6 @@ pub enum Symptom {
 
 /// A declaration that can be proposed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Declare {
     /// The member that goes on alone.
     pub survivor: MemberId,
@@ -253,7 +247,6 @@ impl Declare {
 
 /// A member that a declaration tombstones.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LeftOut {
     /// The member's name.
     pub member: MemberId,
@@ -265,7 +258,6 @@ pub struct LeftOut {
 
 /// The evidence that a member has stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum StopEvidence {
     /// The member's agent signs that it has stopped the member.
     SignedStop,

@@ -19,7 +19,6 @@ const PER_CORE: usize = 50;
 
 /// The load, as it was measured.
 #[derive(Debug, Clone, Copy, Serialize)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Load {
     pub processes: usize,

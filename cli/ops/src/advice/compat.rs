@@ -22,7 +22,6 @@ const ATTESTS: &str = "=attest:";
 
 /// A declaration that can be proposed now.
 #[derive(Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Choice {
     /// The member that the advice recommends.
     pub survivor: String,
@@ -77,7 +76,6 @@ impl Choice {
 
 /// The state of one cluster's recovery.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Due {
     /// The situation in one sentence.
     pub summary: String,
@@ -160,7 +158,6 @@ pub struct Past {
 
 /// The start that a cluster needs, if any.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Need {
     /// Nothing: it serves.
     Nothing,

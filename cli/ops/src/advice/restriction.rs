@@ -28,7 +28,6 @@ const PAGES_MAX: usize = 10;
 /// A halt or an isolation that is still in force.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Restriction {
     /// The cluster's name.
     pub cluster: String,

@@ -17,7 +17,6 @@ use crate::signing::nonce;
 
 /// The operator's choices.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Choices {
     /// The member that starts alone, instead of the best one.
     pub member: Option<MemberId>,
@@ -27,7 +26,6 @@ pub struct Choices {
 
 /// A start that can be proposed.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Plan {
     /// Whether it is a first or a cold start.
     pub kind: StartKind,
@@ -42,7 +40,6 @@ pub struct Plan {
     /// The members that have yet to be stopped and read. Until then the plan may change.
     pub pending: Vec<String>,
     /// The best of the members that join, in case the survivor fails its preflight.
-    #[doc(hidden)]
     pub runner_up: Option<MemberId>,
     declare: DeclareOptions,
 }
@@ -50,7 +47,6 @@ pub struct Plan {
 /// One member's part in a start.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Part {
     /// Its name.
     pub member: String,
@@ -71,7 +67,6 @@ impl Plan {
     ///
     /// # Errors
     /// No member can start, or a member is neither reachable nor named as dead.
-    #[doc(hidden)]
     pub fn of(
         state: &ClusterState,
         log: &VerifiedLog,

@@ -8,7 +8,6 @@ use crate::amendment::ungated_former_hosts;
 
 /// Returns a warning and its remedy for each former host of a watched cluster, until operators attest
 /// that it is gone. Such a host may have no gate, and could then revive the old cluster (*dead-stays-dead*).
-#[doc(hidden)]
 pub fn ungated_hosts(charter: &Charter, cluster: &ClusterId) -> Vec<(String, String)> {
     let open = ungated_former_hosts(charter).filter(|(of, ..)| *of == cluster);
     let describe = |(_, key, member)| {

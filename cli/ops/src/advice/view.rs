@@ -12,7 +12,6 @@ use serde::Serialize;
 /// Advice for one cluster that has lost a member or its quorum.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Recovery {
     /// The cluster's name.
     pub cluster: String,
@@ -31,7 +30,6 @@ pub struct Recovery {
 /// A member, compared with the others as the possible survivor.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Survivor {
     /// Its name.
     pub member: String,
@@ -50,9 +48,7 @@ pub struct Survivor {
 }
 
 /// A member's health, as its own agent reports it.
-#[doc(hidden)]
 #[derive(Debug, Serialize)]
-#[non_exhaustive]
 pub struct Condition {
     pub cluster: String,
     pub member: String,
@@ -91,7 +87,6 @@ impl Condition {
 /// The purpose of a step, for scripts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Action {
     /// Start a member whose host is fine.
     StartMember,
@@ -148,7 +143,6 @@ pub enum Action {
 /// One command, and when to run it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Step {
     /// Its purpose.
     pub action: Action,
@@ -171,7 +165,6 @@ pub struct Step {
 
 impl Recovery {
     /// Renders `plan`.
-    #[doc(hidden)]
     pub fn of(state: &ClusterState, plan: &RecoveryPlan, renderer: &Renderer) -> Self {
         Self {
             cluster: state.id.to_string(),
@@ -241,7 +234,6 @@ impl Action {
 
 impl Step {
     /// Renders `step`.
-    #[doc(hidden)]
     pub fn of(step: &PlannedStep, renderer: &Renderer) -> Self {
         let arguments = renderer.arguments(&step.operation);
         Self {

@@ -18,7 +18,6 @@ use quorate_attest::text::Statement;
 
 pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
-#[doc(hidden)]
 pub use parties::describe_parties;
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};

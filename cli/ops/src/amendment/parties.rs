@@ -13,7 +13,6 @@ use crate::failure::Failure;
 use crate::names::last;
 
 /// Says what each party owns, and how many dishonest parties the charter tolerates.
-#[doc(hidden)]
 pub fn describe_parties(charter: &Charter) -> Vec<String> {
     let parties = charter.parties();
     if parties.is_empty() {
@@ -53,7 +52,6 @@ impl Review {
     /// Refuses an amendment that gives a party another key or authority, unless that party has signed it
     /// or is `excused`. Anybody can make a request in a party's name, and would then hold that party's
     /// vote beside their own. Signers call this, because a dishonest drafter or submitter would not.
-    #[doc(hidden)]
     pub fn check_owners_signed(
         old: &Charter,
         signed: &Signed<Charter>,

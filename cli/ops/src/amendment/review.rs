@@ -14,7 +14,6 @@ use crate::names::last;
 
 /// One value that differs between two charters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Change {
     /// A setting's name, or that of a key, a playbook or another line.
     pub name: String,
@@ -27,7 +26,6 @@ pub struct Change {
 /// The effect of replacing one charter by another.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Review {
     /// Every difference except `epoch` and `previous`, by name.
     pub changes: Vec<Change>,

@@ -16,7 +16,6 @@ use crate::files::playbook;
 
 /// The consequence of a [`Risk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum RiskKind {
     /// A recovery cannot happen.
     Unreachable,
@@ -32,7 +31,6 @@ pub enum RiskKind {
 
 /// A property of a charter that prevents or delays a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Risk {
     /// The consequence.
     pub kind: RiskKind,

@@ -18,7 +18,6 @@ const LIST: &str = "`quorate charter settings` lists the names and their values"
 
 /// A named value of a charter.
 #[derive(Debug, Clone, Serialize)]
-#[non_exhaustive]
 pub struct Setting {
     /// The name, with `CLUSTER/` if it applies to one cluster.
     pub name: String,

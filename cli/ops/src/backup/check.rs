@@ -18,7 +18,6 @@ use crate::failure::{Failure, chain};
 
 /// A description of a verified backup.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Summary {
     /// Whether the log was verified against a charter that the caller trusts.
     pub is_pinned: bool,

@@ -24,7 +24,6 @@ const PIECE_BYTES: usize = 256 << 10;
 
 /// The options of a backup.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Request {
     /// The file to create; `-` is standard output.
     pub out: PathBuf,

@@ -28,7 +28,6 @@ pub enum Stage {
 
 /// The progress of one stage.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Progress {
     /// The stage, which gives the unit.
     pub stage: Stage,

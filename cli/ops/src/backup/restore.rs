@@ -32,7 +32,6 @@ const STORE: [&str; 3] = ["raft.redb", "leaves.redb", "sign_once.redb"];
 
 /// The options of a restore.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Restore {
     /// The backup.
     pub backup: PathBuf,
@@ -48,7 +47,6 @@ pub struct Restore {
 
 /// The result of a restore.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Restored {
     /// The backup.
     pub backup: Summary,

@@ -20,7 +20,6 @@ const NO_SPACE: &str = "No space left on device";
 
 /// The coordinators' answers.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Quorum {
     /// The own views of those that answer. A suspended coordinator does not.
     pub answers: Vec<GetStatusResponse>,
@@ -88,7 +87,6 @@ impl Quorum {
     }
 
     /// Fails if the coordinators' own `answers` show that free space would restore their quorum.
-    #[doc(hidden)]
     pub fn check_disks(
         answers: &[(u64, Result<GetStatusResponse, CallError>)],
     ) -> Result<(), Failure> {

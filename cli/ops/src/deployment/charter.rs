@@ -85,7 +85,6 @@ impl Policy {
     }
 
     /// Makes the deployment's cluster a watched one.
-    #[doc(hidden)]
     pub fn watch_only(&mut self) {
         self.rules.push((WATCH_ONLY, String::new()));
     }
@@ -281,7 +280,6 @@ fn numbers(policy: &Policy) -> Result<super::Numbers, IdError> {
 /// people take and the copy of the survivor's data come on top.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RecoveryTime {
     /// The whole wait when operators attest the loss.
     pub attested_wait_ms: u64,

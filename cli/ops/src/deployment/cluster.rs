@@ -18,7 +18,6 @@ use crate::files::playbook;
 
 /// A member and its client address, as `--members` names it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct NamedMember {
     /// Its name.
     pub name: MemberId,
@@ -52,7 +51,6 @@ impl FromStr for NamedMember {
 
 /// A guarded cluster, as `init` and `join` take it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct ClusterOptions {
     adapter: AdapterName,
     members: Vec<NamedMember>,

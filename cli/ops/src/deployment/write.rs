@@ -28,7 +28,6 @@ use crate::{files, tls};
 
 /// A summary of the written deployment.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Written {
     /// The name of the log.
     pub origin: Origin,

@@ -30,7 +30,6 @@ use crate::session::{Context, Options, Session};
 
 /// The inputs of a readiness check.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Request {
     /// The connection. Without endpoints, those and the identity of a local daemon are used.
     pub options: Options,

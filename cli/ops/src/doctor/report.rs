@@ -89,7 +89,6 @@ pub enum Outcome {
 
 /// The result of one check of one subject.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Finding {
     /// One of [`CHECKS`], or a name that a newer daemon reports.
     pub check: String,
@@ -127,7 +126,6 @@ pub enum Verdict {
 /// The number of further losses that one ability survives.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Tolerance {
     /// `coordinators`, `hosts`, `members` or `operators`.
     pub of: &'static str,
@@ -150,7 +148,6 @@ pub struct Tolerance {
 /// people take comes on top.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RecoveryEstimate {
     /// The cluster.
     pub cluster: String,
@@ -166,7 +163,6 @@ pub struct RecoveryEstimate {
 
 /// The result of a readiness check.
 #[derive(Debug, Clone, Default, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The answer.
     pub verdict: Verdict,

@@ -35,7 +35,6 @@ pub enum Trust {
 
 /// A verified file.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Checked {
     /// The document.
     pub file: File,

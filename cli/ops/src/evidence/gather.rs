@@ -24,7 +24,6 @@ use crate::files::{self, read_charter};
 use crate::session::Session;
 
 /// The incident to collect, and the substitutes for records that no coordinator holds.
-#[non_exhaustive]
 pub struct Wanted {
     /// The guarded cluster.
     pub cluster: ClusterId,

@@ -24,7 +24,6 @@ use crate::failure::{Failure, chain};
 
 /// The part of a verified log that concerns one incident.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Known {
     /// The state derived from its leaves.
     pub history: History,
@@ -38,7 +37,6 @@ pub struct Known {
 
 /// One leaf about the incident.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Entry {
     /// Its index.
     pub index: LeafIndex,
@@ -50,7 +48,6 @@ pub struct Entry {
 
 /// A close of the incident.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Closed {
     /// Its leaf.
     pub index: LeafIndex,

@@ -22,7 +22,6 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// The measured loss of one outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct OutcomeLoss {
     /// The decision's fencing token.
     pub token: String,

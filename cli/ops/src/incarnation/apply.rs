@@ -21,7 +21,6 @@ use crate::failure::Failure;
 /// The result of [`apply`].
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the fields")]
 pub struct Applied {
     pub coordinator: u64,

@@ -33,7 +33,6 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// The inputs of [`collect`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Collect {
     /// The surviving coordinator's configuration.
     pub config: PathBuf,

@@ -29,7 +29,6 @@ const SUMMARY_BYTES_MAX: u64 = 16 << 20;
 /// A survivor's unsigned summary of its state.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the fields")]
 pub struct Collection {
     pub coordinator: u64,
@@ -77,7 +76,6 @@ pub struct Collection {
 
 /// A leaf that a new incarnation does not keep.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LostLeaf {
     /// Its index in the old log.
     pub index: u64,
@@ -112,7 +110,6 @@ impl Collection {
 
 /// A verified log from a collection or a plain export.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Log {
     /// The survivor's summary; `None` for a plain export.
     pub collection: Option<Collection>,

@@ -27,7 +27,6 @@ use crate::signing;
 
 /// The operators' choices for [`declare`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Declare {
     /// The only cluster to consider.
     pub cluster: Option<ClusterId>,

@@ -26,7 +26,6 @@ const LAG_MAX_MS: u64 = 3_600_000;
 ///
 /// Only their contents tell those of an earlier recovery apart: a copy changes a file's time.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Exchange {
     /// The collections, without those of a replaced incarnation.
     pub collections: Vec<PathBuf>,

@@ -13,7 +13,6 @@ mod abort;
 mod apply;
 mod collect;
 mod collection;
-#[doc(hidden)]
 pub mod daemon;
 mod declare;
 mod exchange;
@@ -24,7 +23,6 @@ mod obstacles;
 mod plan;
 mod plan_file;
 mod redeclare;
-#[doc(hidden)]
 pub mod remote;
 mod report;
 mod roster;

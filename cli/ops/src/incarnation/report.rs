@@ -13,7 +13,6 @@ use crate::settle::Listing;
 /// The consequences of a plan. It is not signed; `recover plan` on the same files reproduces it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Report {
     /// The name of the file with the kept log.
     pub source: String,
@@ -47,7 +46,6 @@ pub struct Report {
 
 /// A rule or budget that would hold up one of a plan's proposals.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Obstacle {
     /// The guarded cluster.
     pub cluster: String,
@@ -61,7 +59,6 @@ pub struct Obstacle {
 
 /// A decision of an earlier incarnation that holds its cluster's slot. It can no longer start.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct OpenSlot {
     /// The guarded cluster.
     pub cluster: String,

@@ -24,7 +24,6 @@ use crate::settle::{Listing, Survey, members};
 
 /// What is known beyond the kept log.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Known {
     /// The agents' answers.
     pub survey: Survey,
@@ -37,7 +36,6 @@ pub struct Known {
 impl Plan {
     /// Returns the agents on the shared hosts that a survivor's plan gives up. A plan from a backup
     /// has none, because any agent may know much more than its log.
-    #[doc(hidden)]
     pub fn lost_agents(&self) -> Vec<KeyName> {
         let has_survivor = !self.report.restored;
         let agents = self.previous_charter().agent.iter().map(|line| line.key.name());

@@ -16,7 +16,6 @@ use crate::{audit, clock, files};
 /// The state of a recovered log.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Verified {
     /// The origin in force.
     pub origin: String,

@@ -32,7 +32,6 @@ const UNFINISHED: &str = ".unfinished.toml";
 
 /// The result of [`accept`](super::accept()).
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Accepted {
     /// The pinned charter.
     pub charter: CharterId,
@@ -44,7 +43,6 @@ pub struct Accepted {
 
 /// One completed folder.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Joined {
     /// Its identity.
     pub identity: Identity,

@@ -13,7 +13,6 @@ pub type Describe<'a> = &'a dyn Fn(&Query) -> Result<Cluster, Failure>;
 
 /// The new addresses of a member.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Place {
     /// The address at which it serves clients.
     pub client: HostPort,
@@ -23,7 +22,6 @@ pub struct Place {
 
 /// A cluster, and how it differs from its record.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Query {
     /// Its name.
     pub cluster: ClusterId,

@@ -28,7 +28,6 @@ use crate::{amendment, files};
 
 /// The state of a running deployment, as far as joining needs it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Standing {
     /// The charter in force.
     pub charter: Charter,
@@ -101,7 +100,6 @@ impl Request {
 
 /// An unsigned charter with newcomers.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Draft {
     /// The charter.
     pub charter: Charter,

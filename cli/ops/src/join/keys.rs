@@ -20,7 +20,6 @@ use crate::{clock, files, tls};
 
 /// The roles that one host asks for.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the fields")]
 pub struct Roles {
     pub coordinator: Option<CoordinatorRole>,

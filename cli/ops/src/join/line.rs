@@ -11,7 +11,6 @@ use super::request::Request;
 const PREFIX: &str = "quorate-request:v1:";
 
 /// A verified request, and where its host awaits the grant.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestLine {
     pub request: Request,
@@ -57,7 +56,6 @@ impl FromStr for RequestLine {
 }
 
 /// A new host that an operator approves: by its line, or by the fingerprint of one that is posted.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct NamedHost {
     pub fingerprint: Digest,

@@ -17,7 +17,6 @@ mod grant;
 mod keys;
 pub(crate) mod launch;
 mod line;
-#[doc(hidden)]
 pub mod materials;
 mod offer;
 mod own_settings;
@@ -33,9 +32,7 @@ pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
-#[doc(hidden)]
 pub use line::{NamedHost, RequestLine};
-#[doc(hidden)]
 pub use offer::Offer;
 pub use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};

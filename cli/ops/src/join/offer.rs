@@ -25,7 +25,6 @@ use crate::names::last;
 use crate::{files, tls};
 
 /// A grant that is checked against this host's keys.
-#[doc(hidden)]
 pub struct Offer<'a> {
     directory: &'a Path,
     /// The grant, with its files as they would be written.

@@ -172,13 +172,11 @@ impl Request {
     }
 
     /// Returns the party that it names.
-    #[doc(hidden)]
     pub fn party(&self) -> Option<&Domain> {
         self.party.as_ref().map(|role| &role.name)
     }
 
     /// Returns the certificate of its party's TLS authority, in PEM.
-    #[doc(hidden)]
     pub fn authority_pem(&self) -> Option<String> {
         self.party.as_ref().map(|role| tls::certificate_pem(&role.authority))
     }

@@ -61,7 +61,6 @@ impl Statement for Approval {
 
 impl Grant {
     /// Signs the grant as the answer to `request`.
-    #[doc(hidden)]
     pub fn sign(&mut self, request: &Request, signer: &Signer) -> Result<(), Failure> {
         self.approval = Some(approve(self, request, signer)?);
         Ok(())

@@ -21,7 +21,6 @@ use crate::signing::nonce;
 
 /// The action that an operator requests.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the fields")]
 pub struct Draft {
     pub kind: Kind,

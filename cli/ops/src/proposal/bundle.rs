@@ -52,7 +52,6 @@ const STOPPED: &str = "stopped";
 
 /// The inputs of a bundle.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Request {
     /// The guarded cluster.
     pub cluster: ClusterId,
@@ -165,7 +164,6 @@ impl TryFrom<Stored> for Bundle {
 
 /// The content of a bundle, verified against the charter under which it will be opened.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Review {
     /// The member that restarts alone.
     pub survivor: MemberId,
@@ -189,7 +187,6 @@ pub struct Review {
 
 impl Review {
     /// Returns the positions as the API gives them.
-    #[doc(hidden)]
     pub fn position_messages(&self) -> Vec<pb::MemberPosition> {
         let message = |line: &MemberPosition| pb::MemberPosition {
             member: line.member.to_string(),

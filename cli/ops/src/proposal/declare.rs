@@ -14,7 +14,6 @@ use crate::proposal::Draft;
 
 /// The survivor, the dead members and the fenced ones. Together they must cover the whole cluster.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct DeclareOptions {
     /// The member that will restart as a single-node cluster.
     pub survivor: Option<MemberId>,

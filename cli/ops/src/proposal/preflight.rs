@@ -51,7 +51,6 @@ pub struct DryRun {
 
 impl DryRun {
     /// Returns a complete dry run with these results, which the caller has verified.
-    #[doc(hidden)]
     pub fn of(results: Vec<Signed<Preflight>>) -> Self {
         Self { results, missing: Vec::new() }
     }

@@ -12,7 +12,6 @@ pub const HEIGHT_PARAM: &str = "height";
 
 /// The candidates and parameters of a view change. Both are empty if no agent sees a stall.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Stall {
     /// The targets, best first.
     pub candidates: Vec<String>,

@@ -30,7 +30,6 @@ pub fn attest_staying_off(hosts: &[String]) -> Vec<String> {
 }
 
 /// Returns the sentence that every signer of the attestation for the ungated `member` reads.
-#[doc(hidden)]
 pub fn attest_ungated(member: &str) -> String {
     format!(
         "You attest that {member} does not start again, even AFTER the recovery, until its host is \

@@ -15,7 +15,6 @@ use crate::names::short;
 use crate::session::Session;
 
 /// A proposal's successor, and the override that it adds.
-#[non_exhaustive]
 pub struct Successor {
     /// Its id.
     pub id: String,

@@ -11,7 +11,6 @@ use crate::failure::{Failure, chain};
 
 /// An agent whose memory is unknown. It does not hold a settlement up.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Unknown {
     /// Its id.
     pub agent: String,
@@ -22,7 +21,6 @@ pub struct Unknown {
 /// One difference between the log and what was verified later.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Listed {
     /// The register, as `--keep` names it.
     pub subject: String,
@@ -41,7 +39,6 @@ pub struct Listed {
 /// The result of comparing a log with what was verified.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Listing {
     /// The agents and files that were compared.
     pub heard: Vec<String>,

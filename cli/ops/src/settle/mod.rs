@@ -7,7 +7,6 @@
 
 mod listing;
 mod live;
-#[doc(hidden)]
 pub mod members;
 mod survey;
 

@@ -35,7 +35,6 @@ const WHY_BYTES_MAX: usize = 300;
 
 /// The operators' choices for a [`survey`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Inquiry {
     /// Agents' listeners for peer statements, each as `ID=HOST:PORT`.
     pub addresses: Vec<String>,
@@ -46,13 +45,11 @@ pub struct Inquiry {
     /// The registers in which the log's value stays.
     pub keep: Vec<Subject>,
     /// The agents on hosts that must be off. One is asked only if its host responds promptly.
-    #[doc(hidden)]
     pub lost: Vec<KeyName>,
 }
 
 /// The answers of the agents.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Survey {
     /// The testimonies, each with the id of its agent or the name of its file.
     pub heard: Vec<(String, Testimony)>,

@@ -23,7 +23,6 @@ use quorate_platform::tls::{TlsError, certificates};
 pub use self::authority::{authority, create_authority, issue};
 pub use self::install::{install, trust};
 pub(crate) use self::pins::{authority_certificate, certificate_pem, may_issue, pinned};
-#[doc(hidden)]
 pub use self::pins::{has_pins, key_digests};
 pub use self::request::{parse_request, request};
 use crate::failure::{Failure, LocalReason, chain};

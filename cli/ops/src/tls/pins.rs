@@ -12,14 +12,12 @@ use super::{AUTHORITIES, info, unusable};
 use crate::failure::Failure;
 
 /// Returns the digest of each certificate's public key in a PEM file.
-#[doc(hidden)]
 pub fn key_digests(path: &Path) -> Result<Vec<Digest>, Failure> {
     let digest = |der: &[u8]| authority_digest(der).map_err(|error| Failure::file(path, error));
     certificates(path).map_err(unusable)?.iter().map(|der| digest(der)).collect()
 }
 
 /// Returns whether each party of `charter` has an authority of its own.
-#[doc(hidden)]
 pub fn has_pins(charter: &Charter) -> bool {
     !pins(charter).is_empty()
 }

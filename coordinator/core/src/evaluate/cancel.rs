@@ -22,7 +22,6 @@ use crate::state::State;
 
 /// A decision that [`Body::Cancel`](crate::Body::Cancel) would cancel.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub struct Cancellable {
     pub cluster: ClusterId,

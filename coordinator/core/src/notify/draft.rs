@@ -78,7 +78,6 @@ impl Draft {
 
 /// The effect of a post.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct AlertsTaken {
     /// Whether the state changed.
     pub is_new: bool,

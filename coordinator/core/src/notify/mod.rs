@@ -19,7 +19,6 @@ pub use self::outbox::{
 
 /// A change of the outbox or the drafts.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub enum Notify {
     /// Only the leader proposes it.
     Outbox(OutboxChange),

@@ -22,7 +22,6 @@ pub(crate) type Recovered = BTreeSet<ProposalId>;
 /// A kind and target that automation may not propose, because such a proposal was vetoed, rejected
 /// or withdrawn.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Bar {
     /// The barred kind.
     pub kind: Kind,

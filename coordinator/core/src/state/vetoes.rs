@@ -38,7 +38,6 @@ impl Vetoes {
 
 impl State {
     /// Lists the vetoes of an open proposal that do not bind yet, each with its signer.
-    #[doc(hidden)]
     pub fn pending_vetoes(&self, proposal: ProposalId) -> impl Iterator<Item = (&KeyName, &Veto)> {
         self.v2.sections.vetoes.of(proposal).map(|(signer, veto)| (signer, &veto.statement))
     }

@@ -39,7 +39,6 @@ use crate::api::grpc::Context;
 
 /// The settings of a board that [`serve`] renders for one operator.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The charter that the operator trusts. Without one, the browser asks for it.
     pub pin: Option<CharterId>,

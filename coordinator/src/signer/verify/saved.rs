@@ -44,7 +44,6 @@ impl StateKey {
 
 /// The reason why saved state is ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unusable {
     /// It is truncated, or of another version.
     #[error("it has an unknown format")]

@@ -4,7 +4,6 @@ use quorate_attest::mutant;
 use quorate_attest::reading::health::MemberCondition;
 
 /// The state of the member's process.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ProcessState {
     /// It runs, or nothing shows otherwise.
@@ -21,7 +20,6 @@ pub enum ProcessState {
 }
 
 /// Everything that the condition depends on.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Signs {
     pub process: ProcessState,

@@ -30,7 +30,6 @@ use tokio_util::task::AbortOnDropHandle;
 use self::measure::Measurer;
 pub use self::measure::left_behind;
 use self::poll::{Notes, Poller};
-#[doc(hidden)]
 pub use self::requests::check_survivor;
 use crate::execute::Executor;
 use crate::gate::grounds::Statements;

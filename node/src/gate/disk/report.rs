@@ -86,7 +86,6 @@ pub(super) fn fault(class: DiskClass, known: &KnownData, disk: Option<&Reading>)
 }
 
 /// The event that opens the gate, other than the return of the member's own data.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Awaited {
     /// The cluster serves without the member.
@@ -100,9 +99,7 @@ pub enum Awaited {
 }
 
 /// The refusal of a start on an emptied, rolled-back or foreign disk.
-#[doc(hidden)]
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct WrongData {
     pub member: MemberId,
     pub class: DiskClass,

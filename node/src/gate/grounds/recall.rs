@@ -27,14 +27,12 @@ impl RecallRequest {
 
 /// An agent's reply to a request for its testimony.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Recalled {
     /// The testimony; `None` if the agent has verified nothing.
     pub testimony: Option<Testimony>,
     /// The addresses of the other agents that it knows, by id.
     pub peers: BTreeMap<String, String>,
     /// The text of its member's last reading. Older agents send none.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reading: Option<String>,
 }
@@ -50,7 +48,6 @@ pub fn recall(
 }
 
 /// Like [`recall`], with the TLS authorities that `charter` pins.
-#[doc(hidden)]
 #[must_use]
 pub fn recall_under(
     charter: Option<&Charter>,

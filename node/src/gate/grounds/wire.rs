@@ -30,7 +30,6 @@ pub(super) struct HostsRequest {
 
 /// A gate's request for a statement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StatementRequest {
     /// The gate's nonce, in hex.
     pub nonce: String,
@@ -41,7 +40,6 @@ pub struct StatementRequest {
 /// An agent's reply to a [`StatementRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "reply", rename_all = "kebab-case")]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the variants and fields")]
 pub enum StatementReply {
     /// The statement.

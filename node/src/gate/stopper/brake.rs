@@ -76,7 +76,6 @@ impl Brake {
     }
 
     /// Creates the brake of an agent, which also knows its member's container and data directory.
-    #[doc(hidden)]
     #[must_use]
     pub fn of(config: &Config, means: Means) -> Self {
         Self { remains: config.remains(), ..Self::new(config.member.clone(), means, None) }
@@ -111,7 +110,6 @@ impl Brake {
 
     /// Like `confirms`, for a member that a decision has shut out. Beside its successor it would be a
     /// second writer, so it is also stopped if somebody has started it past its manager.
-    #[doc(hidden)]
     pub async fn keeps_out(&self, tracks_hosts: bool) -> bool {
         let end_all = async {
             let halted = self.end_processes(tracks_hosts).await;

@@ -27,7 +27,6 @@ pub use crate::systems::etcd::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 
 /// The reason why start settings cannot be read or overridden.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the names describe the variants and fields")]
 pub enum LaunchError {
     #[error(

@@ -112,7 +112,6 @@ pub(super) fn last_line(program: &Program, stderr: &[u8]) -> String {
 ///
 /// A server's last line often only says that it gives up, and later errors follow from the first. So
 /// these are the first lines that name an error, and the last line. Without any, they are the last lines.
-#[doc(hidden)]
 pub fn cause_lines(printed: &str, count: usize) -> Vec<String> {
     let text = redact::private_keys(printed);
     let mut lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));

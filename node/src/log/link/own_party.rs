@@ -28,7 +28,6 @@ const UNCONFIRMED_MAX: usize = 64;
 impl Link {
     /// Keeps returning to a coordinator of the party of `agent`, and repeats the votes that this
     /// coordinator does not show. Without parties it sends nothing. Never returns.
-    #[doc(hidden)]
     pub async fn prefer_own_party(self, agent: KeyName, view: watch::Receiver<View>) {
         loop {
             let own = coordinators_of(&agent, &view.borrow());

@@ -28,7 +28,6 @@ pub struct Replay {
 
 /// The sources of a [`Draft`].
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Accounts {
     /// The testimonies, each with the name of its agent or file.
     pub heard: Vec<(String, Testimony)>,
@@ -42,7 +41,6 @@ pub struct Accounts {
 
 /// A difference, and what a settlement does with it.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Finding {
     /// The log's value and the newest remembered one.
     pub difference: Difference,
@@ -56,7 +54,6 @@ pub struct Finding {
 
 /// A settlement, with the grounds for each of its entries.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Draft {
     /// The entries to sign.
     pub settlement: Settlement,
@@ -87,7 +84,6 @@ impl Replay {
     }
 
     /// Returns whether an isolation keeps the gate of `member` closed after the last leaf.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_isolated(&self, cluster: &ClusterId, member: &MemberId) -> bool {
         self.isolations.closed_by(cluster, member).is_some()

@@ -131,7 +131,6 @@ impl Trust {
 
 /// A change that somebody has verified and that the log lacks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Difference {
     /// The register.
     pub subject: Subject,

@@ -51,7 +51,6 @@ pub struct Backups {
 
 /// A test restore that passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verified {
     /// The checks that were made.
     pub summary: String,

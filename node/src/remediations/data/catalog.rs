@@ -6,7 +6,6 @@ use super::{Backup, BackupError, fall};
 
 /// The backups of one cluster's name in a store, newest first.
 #[derive(Debug, Clone, Default)]
-#[non_exhaustive]
 pub struct Catalog {
     /// The backups of this deployment, and those that name none.
     pub backups: Vec<Backup>,

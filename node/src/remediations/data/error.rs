@@ -10,7 +10,6 @@ use tokio::sync::watch;
 
 /// The reason why a backup could not be taken, read or verified.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum BackupError {
     /// The store has no such backup.
     #[error("{store} has no backup {digest}; `quorate data list` shows those that it has")]

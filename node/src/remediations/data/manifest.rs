@@ -23,7 +23,6 @@ const SKEW_MS: u64 = 60_000;
 
 /// The description of one backup.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Manifest {
     /// The format and its version.
     pub format: String,
@@ -73,7 +72,6 @@ pub struct Manifest {
 
 /// A backup in the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Backup {
     /// The digest of the stored manifest, by which a proposal names the backup.
     pub digest: Digest,

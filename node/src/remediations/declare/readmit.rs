@@ -171,7 +171,6 @@ pub(crate) fn place_conditions(
 /// Checks that `action` names this host and this directory, for a join that empties the directory itself.
 /// Old data, here or elsewhere, is an obstacle only to a text that requires an empty directory, because
 /// that text may have had no veto window (*last-copy*).
-#[doc(hidden)]
 pub fn seat_conditions(
     config: &GateConfig,
     action: &Action,

@@ -23,7 +23,6 @@ const MAX_PEERS_DEFAULT: usize = 100;
 
 /// The settings of a neo-go node that Quorate uses. Paths are as the file spells them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct NeoGoConfig {
     /// `TimePerBlock`.
     pub time_per_block: Option<Duration>,

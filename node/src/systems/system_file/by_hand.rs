@@ -5,7 +5,6 @@ use super::settings::{Steps, SystemFile};
 use crate::profile::HostPort;
 
 /// The reason for a start.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartOccasion {
     /// The member founds the cluster.
@@ -19,9 +18,7 @@ pub enum StartOccasion {
 }
 
 /// The steps around one start. Each command is a program with its arguments.
-#[doc(hidden)]
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct StartByHand {
     pub before: Option<Vec<String>>,
     /// Further arguments of the start command.
@@ -32,14 +29,12 @@ pub struct StartByHand {
 
 impl SystemFile {
     /// Returns the command that runs a throw-away member without a gate.
-    #[doc(hidden)]
     pub fn ungated_command(&self, values: &Values) -> Option<Vec<String>> {
         let own = self.test.as_ref().and_then(|test| test.command.as_ref());
         Some(own.or(self.command.as_ref())?.start_command(values))
     }
 
     /// Returns the steps around the start of the member that `values` describes.
-    #[doc(hidden)]
     pub fn start_by_hand(&self, occasion: &StartOccasion, values: Values) -> StartByHand {
         let returning = Steps { before: self.alone.before_return.clone(), ..Steps::default() };
         let (steps, on_survivor, values) = match occasion {

@@ -23,7 +23,6 @@ const RELEASED_TEST_KEYS: [&str; 5] = ["create", "command", "setup", "write", "r
 
 impl SystemFile {
     /// Returns the text for a deployment, which may have older programs.
-    #[doc(hidden)]
     pub fn for_deployment(&self) -> String {
         let later = later_lines(&self.text);
         let mut marked = String::new();

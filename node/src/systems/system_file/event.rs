@@ -14,7 +14,6 @@ const LASTS: Duration = Duration::from_secs(30);
 const LASTS_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The hosts on which an event's commands run.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EventHosts {
     /// One member that is not the writer.
@@ -26,9 +25,7 @@ pub enum EventHosts {
 }
 
 /// A fault or a piece of maintenance that is particular to one system.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TestEvent {
     pub name: String,
     pub on: EventHosts,

@@ -119,7 +119,6 @@ pub(super) fn edits(word: &str, other: &str) -> usize {
 
 /// The values of the placeholders for one member.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Values(BTreeMap<&'static str, String>);
 
 impl Values {

@@ -13,7 +13,6 @@ pub(super) const SHELL: &str = "/bin/sh";
 
 /// A checked command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Script {
     /// Its setting, such as `[read] position`, and that setting's line.
     pub(super) setting: String,

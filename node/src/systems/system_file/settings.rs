@@ -28,12 +28,10 @@ pub(super) const SHIPPED: &[(&str, &str)] = &[
 /// A system file that cannot be read or has a mistake. The text names the line and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{0}")]
-#[non_exhaustive]
 pub struct SystemFileError(pub(super) String);
 
 /// The description of a guarded system by plain commands.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct SystemFile {
     /// Its path, or its name if it is shipped.
     pub name: String,
@@ -79,7 +77,6 @@ pub struct SystemFile {
 
 /// The table `[test]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct TestCommands {
     /// Creates a throw-away member's data and configuration.
     pub create: Option<Script>,
@@ -104,7 +101,6 @@ pub struct TestCommands {
     /// Brings back a stopped member whose data was wiped, without Quorate.
     pub resync: Option<Script>,
     /// The system's own everyday events.
-    #[doc(hidden)]
     pub events: Vec<TestEvent>,
 }
 
@@ -201,7 +197,6 @@ impl SystemFile {
     }
 
     /// Returns whether there is a text file at `name`, and not the program of the system with that name.
-    #[doc(hidden)]
     pub fn is_text(name: &str) -> bool {
         file::read_edited(Path::new(name), file::TEXT_BYTES_MAX)
             .is_ok_and(|text| !text.starts_with("#!") && !text.contains('\0'))

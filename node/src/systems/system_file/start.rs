@@ -38,7 +38,6 @@ pub enum StartRefused {
 
 /// One start of a member that a system file describes.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct FileStart {
     pub(super) here: Installation,
     pub(super) values: Values,
@@ -77,7 +76,6 @@ impl FileStart {
     ///
     /// # Errors
     /// `[directories] data` has failed.
-    #[doc(hidden)]
     pub async fn moved_data(&self) -> Result<Option<PathBuf>, String> {
         let default = resolved(Path::new(&self.here.file.data(&self.values)));
         if default != self.here.data || !self.here.is_empty()? {

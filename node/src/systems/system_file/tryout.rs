@@ -6,7 +6,6 @@ use super::settings::SystemFile;
 use crate::profile::HostPort;
 
 /// The result that a test can expect of a command.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expected {
     /// It exits with 0 on a member that works.
@@ -24,9 +23,7 @@ pub enum Expected {
 }
 
 /// One command of a file.
-#[doc(hidden)]
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct FileCommand<'a> {
     /// Its setting as messages name it. One outside a table is in backquotes.
     pub name: String,
@@ -68,7 +65,6 @@ impl FileCommand<'_> {
 
 impl SystemFile {
     /// Lists the commands that an agent or a test may run.
-    #[doc(hidden)]
     pub fn commands(&self) -> Vec<FileCommand<'_>> {
         let is_replaced = self.test.as_ref().is_some_and(|test| test.command.is_some());
         let mut all = Vec::new();
@@ -94,7 +90,6 @@ impl SystemFile {
 
     /// Returns this file with its tables `[values.NAME]` renamed to `members`, in the order of their
     /// names. Returns `None` if none needs another name.
-    #[doc(hidden)]
     pub fn with_members(&self, members: &[&str]) -> Option<Self> {
         let mut file: toml::Table = self.text.parse().ok()?;
         let values = file.get_mut("values")?.as_table_mut()?;
@@ -110,7 +105,6 @@ impl SystemFile {
     }
 
     /// Lists the settings that no test of a recovery covers, each with the reason.
-    #[doc(hidden)]
     pub fn untested(&self) -> Vec<&'static str> {
         let test = self.test.as_ref();
         let has_limits = self.scripts().iter().any(|script| script.setting.starts_with("[limit"));

@@ -12,7 +12,6 @@ const SHORTENED: &str = "...~(see~the~agent's~log)";
 
 /// The encoding of an observer's reason for not voting. No rule reads it.
 #[derive(Debug, Clone, Copy)]
-#[non_exhaustive]
 pub struct Abstention;
 
 impl Abstention {

@@ -39,7 +39,6 @@ pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
 };
-#[doc(hidden)]
 pub use parties::Party;
 pub use reach::{CharterWarning, Missing};
 pub use roster::{BAN_CAP_FAULTS, QuorumKind};

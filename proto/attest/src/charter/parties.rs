@@ -22,10 +22,8 @@ pub(super) const RIGHTS_PREFIX: &str = "rights-";
 pub(super) const VOTE_ONLY: &str = "vote";
 
 /// The name of a party.
-#[doc(hidden)]
 pub type Party = Domain;
 
-#[doc(hidden)]
 impl Charter {
     /// Returns whether each failure domain is a party with one vote.
     pub fn has_parties(&self) -> bool {

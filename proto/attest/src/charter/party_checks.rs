@@ -97,7 +97,6 @@ impl Charter {
     }
 
     /// Lists the ways in which the parties tolerate less than they may expect.
-    #[doc(hidden)]
     pub fn party_warnings(&self) -> Vec<String> {
         if !self.is_v4() {
             let is_ignored = |line: &&RuleLine| {

@@ -10,7 +10,6 @@ pub const BAN_CAP_FAULTS: &str = "f";
 
 /// How a guarded system forms its quorum: the charter's `rule <scope> quorum majority|bft`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum QuorumKind {
     /// More than half of the members.
     Majority,

@@ -31,7 +31,6 @@ const ESCAPES: [(&str, &str); 3] = [("%", "%25"), (",", "%2c"), (";", "%3b")];
 
 /// The registers that operators set after a restore.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Settlement {
     /// Each cluster's newest decision at the time of the draft, or 0. After a further decision, the
     /// cluster's entries have no effect: the operators have not seen that state.

@@ -12,7 +12,6 @@ use crate::note::SignatureLine;
 use crate::proposal::{Proposal, Target};
 use crate::remediation::Class;
 
-#[doc(hidden)]
 impl Charter {
     /// Returns whether `name` is an operator that may do more than vote.
     pub fn has_full_rights(&self, name: &KeyName) -> bool {
@@ -65,7 +64,6 @@ impl Charter {
     }
 
     /// Returns the clause that ends the advice to run an act, which is empty if one operator is enough.
-    #[doc(hidden)]
     pub fn cosigning_advice(&self) -> &'static str {
         if self.objectors_needed() > 1 {
             "; that writes a file for other parties to cosign"

@@ -44,7 +44,6 @@ impl Charter {
     }
 
     /// Returns the seconds of [`Self::recovery_wait`] that come after the decision.
-    #[doc(hidden)]
     pub fn survivor_wait_seconds(&self, cluster: &ClusterId) -> u64 {
         let (whole, first) = (self.recovery_wait(cluster), self.decision_wait(cluster));
         whole.get().saturating_sub(first.get()).div_ceil(1_000)

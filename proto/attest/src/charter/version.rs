@@ -32,7 +32,6 @@ impl Charter {
 
     /// Returns whether `proposal` only starts a crashed member (rules version 4). No other agent than
     /// the member's own can know that its process is gone.
-    #[doc(hidden)]
     pub fn starts_crashed(&self, proposal: &Proposal) -> bool {
         let is_marked = proposal.single(CRASHED_PARAM).is_some_and(|it| it.value.as_str() == "yes");
         is_marked

@@ -9,13 +9,11 @@ const WATCHED: &str = "watched";
 
 impl Charter {
     /// Returns whether `cluster` is only watched, so that its members may have no gates.
-    #[doc(hidden)]
     pub fn is_watched(&self, cluster: &ClusterId) -> bool {
         self.rule(cluster, MODE_RULE).is_some_and(|mode| mode.as_str() == WATCHED) && self.is_v4()
     }
 
     /// Makes `cluster` watched or armed.
-    #[doc(hidden)]
     pub fn set_watched(&mut self, cluster: &ClusterId, is_watched: bool) {
         let mode = if is_watched { WATCHED } else { "armed" };
         self.set_value(Scope::Cluster(cluster.clone()), MODE_RULE, mode)

@@ -48,7 +48,6 @@ pub struct Approval {
 
 /// The count of a rehearsed vote. Operators do not take part.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Votes {
     /// The observers whose signatures verify.
     pub observers: BTreeSet<KeyName>,

@@ -49,7 +49,6 @@ pub struct Restored {
 
 /// The reason why a drill's report does not verify.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[non_exhaustive]
 pub enum DrillRefused {
     /// It was made under another charter.
     #[error("the report was made under another charter, that of epoch {0} of its log")]

@@ -12,7 +12,6 @@ const LAST_FACT: &str = "drill-last";
 
 /// The state of one agent's drills.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Standing {
     /// Whether a drill is running.
     pub running: bool,

@@ -87,7 +87,6 @@ pub(super) struct OldStatus {
 
 /// The reason why automation leaves a target alone.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub struct LeftAlone {
     /// The decision that abandoned an action on the target, or removed or halted the target.
     pub decision: DecisionNumber,
@@ -132,7 +131,6 @@ impl History {
     /// member has no tombstone, or only those of declarations that never started.
     ///
     /// For the proposal in the slot, the answer refers to the time before its decision.
-    #[doc(hidden)]
     pub fn rejoin_gives_up(&self, proposal: &Proposal, member: &MemberId) -> bool {
         let cluster = &proposal.cluster;
         let slot = self.cluster(cluster).and_then(|known| known.slot());
@@ -154,7 +152,6 @@ impl History {
     }
 
     /// Returns whether a declaration that has started, or may still start, has tombstoned `member`.
-    #[doc(hidden)]
     pub fn is_given_up(&self, cluster: &ClusterId, member: &MemberId) -> bool {
         let is_dead = self.cluster(cluster).is_some_and(|known| known.is_dead(member, None));
         is_dead && self.revivable(cluster, member).is_none()

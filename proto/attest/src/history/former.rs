@@ -22,7 +22,6 @@ use crate::remediation::Kind;
 
 /// A host on which a member ran before, written `<member>/<id of its agent's last key>`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub struct FormerHost {
     /// The member.
     pub member: MemberId,

@@ -60,7 +60,6 @@ pub use refused::LeafRefused;
 pub use refusers::{RefusalTally, Refusers};
 pub use response::{Opener, Response, Timer};
 pub use start::ClusterStart;
-#[doc(hidden)]
 pub use veto::{can_be_vetoed, count_vetoes, effect_of_vetoes};
 pub use veto::{effect_of_veto, excludes};
 

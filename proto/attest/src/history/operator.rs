@@ -21,7 +21,6 @@ impl Act {
     ///
     /// With parties, an act lifts a limit that protects all of them, so it needs an honest one. An
     /// enrolment locks the agent's present journal out, so it needs the agent's own party or a quorum.
-    #[doc(hidden)]
     pub fn operators_needed<'a>(
         &self,
         charter: &Charter,

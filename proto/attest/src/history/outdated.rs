@@ -44,7 +44,6 @@ impl StaleGateWindows {
 
 /// A max-age, or lease, that an amendment shortened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub struct FormerAge {
     /// The leaf of the amendment.
     pub amendment: LeafIndex,

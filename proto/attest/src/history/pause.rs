@@ -120,7 +120,6 @@ impl History {
     /// Lists the pauses that stop `proposal` at `at`, each once.
     ///
     /// With parties, those of the target's party count only if that party would also execute the action.
-    #[doc(hidden)]
     pub fn pauses_of(&self, proposal: &Proposal, at: LogTime) -> Vec<&Pause> {
         let charter = self.charter();
         let (own, mut binding): (Vec<_>, Vec<_>) = self

@@ -32,7 +32,6 @@ pub(super) struct Record {
 
 /// A decided start.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-#[non_exhaustive]
 pub struct ClusterStart {
     /// Whether it is a first or a cold start.
     pub kind: StartKind,
@@ -53,7 +52,6 @@ impl ClusterStart {
     /// the survivor's data, and the others copy it.
     ///
     /// The member has last participated after the decision `decided`.
-    #[doc(hidden)]
     pub fn admits_any_disk(&self, member: &MemberId, decided: u64) -> bool {
         // The survivor already participates while the start holds the slot.
         let has_survived = self.survivor == *member && decided <= self.number.get();

@@ -34,7 +34,6 @@ pub fn effect_of_veto(charter: &Charter, proposal: &Proposal, key: &KeyName) -> 
 }
 
 /// Returns the joint effect of the vetoes of `signers` on a proposal that `approvers` have approved.
-#[doc(hidden)]
 #[must_use]
 pub fn effect_of_vetoes(
     charter: &Charter,
@@ -49,7 +48,6 @@ pub fn effect_of_vetoes(
 }
 
 /// Counts the operators, or the parties, whose veto among `signers` counts.
-#[doc(hidden)]
 pub fn count_vetoes<'a>(
     charter: &Charter,
     proposal: &Proposal,
@@ -83,7 +81,6 @@ fn may_withdraw(charter: &Charter, proposal: &Proposal, approvers: &BTreeSet<Key
 
 /// Returns whether the operators who have not approved are enough for a veto. If they are not, the veto
 /// window ends early. A party has approved if one of its operators has.
-#[doc(hidden)]
 pub fn can_be_vetoed(
     charter: &Charter,
     proposal: &Proposal,

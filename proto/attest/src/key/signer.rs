@@ -21,10 +21,8 @@ impl StatementText<'_> {
 }
 
 /// The reason why an [`ExternalKey`] gave no signature.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{message}")]
-#[non_exhaustive]
 pub struct SignRefused {
     /// The operation and the cause.
     pub message: String,
@@ -46,7 +44,6 @@ pub trait ExternalKey: Send + Sync + UnwindSafe + RefUnwindSafe {
     fn sign(&self, text: StatementText<'_>) -> [u8; 64];
 
     /// Like [`Self::sign`], but a key that can refuse returns its refusal.
-    #[doc(hidden)]
     fn try_sign(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
         Ok(self.sign(text))
     }

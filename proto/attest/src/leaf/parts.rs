@@ -33,7 +33,6 @@ const _: () = assert!(UNSPLIT_BYTES_MAX <= MAX_ENTRY_BYTES && MAX_ENTRY_BYTES <=
 
 /// One log entry of a split charter. Nothing in it is verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CharterPart<'a> {
     /// The charter's epoch.
     pub epoch: Epoch,

@@ -41,7 +41,6 @@ words!(VoidCause {
 
 /// The reason for cancelling a decision that no executor claimed (R17).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum CancelCause {
     /// An executor stopped reporting.
     ExecutorSilent,

@@ -22,7 +22,6 @@ const MARGIN: Span = Span::from_secs(15);
 
 /// The writes that the unknown part of a [`Loss`] may include.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Extent {
     /// `since:<time>`: the writes since this moment. The count covers all earlier ones.
     Since(LogTime),

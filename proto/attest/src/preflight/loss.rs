@@ -96,7 +96,6 @@ impl AcceptedLoss {
 
     /// Parses the value of `--accept-loss`. Unrelated data may replace everything, so `unrelated`
     /// sets no limit. A voted text spells that `any`, under every rules version.
-    #[doc(hidden)]
     pub fn parse_option(word: &str) -> Result<Self, &'static str> {
         if word == UNRELATED {
             return Ok(Self::Any);

@@ -90,7 +90,6 @@ words!(CheckResult { Failed => "failed", Unknown => "unknown", Passed => "passed
 
 /// `check <result> <name> <fact>`: one precondition, as measured.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
 pub struct Check {
     pub result: CheckResult,
@@ -154,7 +153,6 @@ impl MemberPosition {
 
 /// `quorate-preflight/v1`: one executor's preflight of one proposal. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Preflight {
     pub origin: Origin,
@@ -179,7 +177,6 @@ pub struct Preflight {
 
 /// The reason why a preflight does not permit a decision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PreflightFailure {
     /// A precondition does not hold, or could not be measured.

@@ -17,7 +17,6 @@ const UNKNOWN: &str = "unknown";
 
 /// The condition that an alarm reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum AlarmKind {
     /// The cluster makes no progress although some is due.
     Stalled,
@@ -35,7 +34,6 @@ words!(AlarmKind {
 
 /// The subject of an alarm. Agents that report the same thing must name it alike.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum AlarmSubject {
     /// The whole cluster.
     Cluster,
@@ -68,7 +66,6 @@ impl Display for AlarmSubject {
 
 /// One agent's alarm. It lasts for as long as the readings of the running member repeat it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "kind and subject are described by their types")]
 pub struct Alarm {
     pub kind: AlarmKind,
@@ -128,7 +125,6 @@ pub(super) fn bound(alarms: &mut Vec<Alarm>) {
 
 /// The alarms of one kind and subject, merged over the agents that report them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "kind and subject are described by their types")]
 pub struct ClusterAlarm {
     pub kind: AlarmKind,

@@ -6,7 +6,6 @@ use crate::id::MemberId;
 
 /// The knowledge that a member's data is emptied, rolled back or foreign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Damage {
     /// One of those three classes.
     pub class: DiskClass,

@@ -40,7 +40,6 @@ fn find(all: &[(&MemberId, &Health)], size: usize) -> Vec<(MemberId, Trouble)> {
 
 impl ClusterReadings {
     /// Gives the cause `state-differs` to each such member whose agent names no other.
-    #[doc(hidden)]
     pub fn compare_states(&mut self) {
         for (member, trouble) in find(&Vec::from_iter(&self.health), self.members.len()) {
             if let Some(health) = self.health.get_mut(&member) {

@@ -9,7 +9,6 @@ use crate::text::words;
 
 /// The state of a member, as its own agent sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MemberCondition {
     /// It does its part.
     Participating,
@@ -61,7 +60,6 @@ pub mod cause {
 
 /// The reason why a member is out, takes no writes or cannot be read, with a cure that loses nothing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Trouble {
     /// A word of [`cause`], or one of the system's own.
     pub cause: Word,
@@ -91,7 +89,6 @@ impl Trouble {
 
 /// One entry of a system's own member list.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Peer {
     /// The system's name for it, which is the same in every member's list. It has no white space.
     pub name: String,
@@ -114,7 +111,6 @@ impl Peer {
 
 /// The digest of a member's own state at one position, such as a chain's state root.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the type's description names the fields")]
 pub struct StateDigest {
     pub position: u64,
@@ -130,7 +126,6 @@ impl StateDigest {
 
 /// A member's health, as its agent signs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Health {
     /// The member's state.
     pub condition: MemberCondition,

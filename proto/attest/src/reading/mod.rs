@@ -3,21 +3,15 @@
 
 mod alarm;
 mod cluster;
-#[doc(hidden)]
 pub mod damage;
-#[doc(hidden)]
 pub mod data;
-#[doc(hidden)]
 pub mod declared;
 mod divergence;
-#[doc(hidden)]
 pub mod health;
 mod note;
 mod report;
-#[doc(hidden)]
 pub mod roster;
 mod verdict;
-#[doc(hidden)]
 pub mod weigh;
 
 use std::fmt::{self, Display, Formatter};
@@ -27,7 +21,6 @@ pub use self::alarm::{Alarm, AlarmKind, AlarmSubject, ClusterAlarm};
 pub use self::cluster::ClusterReadings;
 pub use self::note::{FRESH, ReadingNote, Source};
 pub use self::report::{ClusterReport, HaltReport, MemberReport, Seat};
-#[doc(hidden)]
 pub use self::verdict::Concern;
 pub use self::verdict::{Cause, ServiceState, Verdict};
 use crate::id::Word;
@@ -44,7 +37,6 @@ pub const FORKS_MAX: usize = 16;
 
 /// A member's part in accepting writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Role {
     /// A primary, a leader or an active signer. A cluster has at most one.
     Writer,
@@ -58,7 +50,6 @@ words!(Role { Writer => "writer", Follower => "follower", NotApplicable => "none
 
 /// An earlier history, and the last position that the data shares with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the type's description names the fields")]
 pub struct Fork {
     pub history: Word,
@@ -91,7 +82,6 @@ impl FromStr for Fork {
 /// Positions of a history that add no data, because the system counts pings too: the data at `to` is
 /// that at `from`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the type's description names the fields")]
 pub struct Gap {
     pub history: Word,
@@ -120,7 +110,6 @@ impl Display for Gap {
 
 /// The state of one member, or of one copy of its data. `None` is unknown, never zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Reading {
     /// Whether it does its part now: it is in the quorum, streams from the primary, or keeps up with the chain.
     pub participating: Option<bool>,
@@ -138,10 +127,8 @@ pub struct Reading {
     /// Without one, its data never counts as rolled back.
     pub flushed: Option<u64>,
     /// The start of its log, in a system whose restores can keep the history's id. Only marks keep it.
-    #[doc(hidden)]
     pub log_start: Option<data::LogStart>,
     /// Whether a disk is known to hold data, even if it gives no position. No note keeps it.
-    #[doc(hidden)]
     pub holds_data: bool,
     /// For a writer that acknowledges a write only once several members' positions cover it: their
     /// number, itself included. Without it, every position counts as acknowledged.
@@ -154,10 +141,8 @@ pub struct Reading {
     /// What people must hear of now. Only a running member's count, and at most eight are signed.
     pub alarms: Vec<Alarm>,
     /// The cause of a running member's trouble. Only the note of version 2 keeps it.
-    #[doc(hidden)]
     pub trouble: Option<Box<health::Trouble>>,
     /// The system's own member list. Only the note of version 2 keeps it.
-    #[doc(hidden)]
     pub peers: Vec<health::Peer>,
 }
 
@@ -168,7 +153,6 @@ impl Reading {
     }
 
     /// Returns the reason why the member's disk gave no reading, if the problem states one.
-    #[doc(hidden)]
     pub fn disk_problem(&self) -> Option<DiskProblem> {
         DiskProblem::decode(self.problem.as_deref()?)
     }

@@ -18,7 +18,6 @@ const UNKNOWN: &str = "unknown";
 
 /// The origin of a reading's role, history and position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Source {
     /// The running member.
     Running,
@@ -34,7 +33,6 @@ words!(Source { Running => "running", Disk => "disk", Memory => "memory" });
 ///
 /// It names no epoch, because the last reading of a lost member must outlive amendments.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct ReadingNote {
     pub origin: Origin,
@@ -100,7 +98,6 @@ impl ReadingNote {
     }
 
     /// Returns whether the member is stopped, on a disk that has been read or has yet to be.
-    #[doc(hidden)]
     pub fn is_stopped(&self) -> bool {
         self.source == Source::Disk || self.reading.disk_problem() == Some(DiskProblem::Pending)
     }

@@ -13,7 +13,6 @@ use crate::start::StartKind;
 
 /// A member's place in its cluster, by the charter and the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Seat {
     /// It counts towards the quorum.
     Voter,
@@ -27,7 +26,6 @@ pub enum Seat {
 
 /// The knowledge of one member. `None` is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "name and seat are described by their types")]
 pub struct MemberReport {
     pub name: MemberId,
@@ -39,7 +37,6 @@ pub struct MemberReport {
     /// Whether it belongs to the cluster's first members and has never run, so that it needs no rejoin.
     pub is_unstarted: bool,
     /// The command that starts it on its host, if it was stopped by hand.
-    #[doc(hidden)]
     pub start_command: Option<String>,
     /// Whether its agent checks in.
     pub has_agent: Option<bool>,
@@ -56,10 +53,8 @@ pub struct MemberReport {
     /// The time since which its role, history and serving have not changed.
     pub role_since: Option<LogTime>,
     /// The fault of its data, by its last reading.
-    #[doc(hidden)]
     pub damage: Option<Damage>,
     /// The last health that its agent has signed, however old.
-    #[doc(hidden)]
     pub health: Option<Health>,
     /// Its weight in the system's quorum.
     pub(super) votes: usize,
@@ -113,7 +108,6 @@ impl MemberReport {
     }
 
     /// Compares its reading with the memory of its data. An older agent sends no memory.
-    #[doc(hidden)]
     pub fn classify(&mut self, known: Option<KnownData>) {
         let Some(note) = &self.note else { return };
         let mut readings = ClusterReadings::new([self.name.clone()], note.observed);
@@ -135,7 +129,6 @@ impl MemberReport {
     }
 
     /// Returns its health while its agent checks in, unless a later reading contradicts it.
-    #[doc(hidden)]
     pub fn live_health(&self) -> Option<&Health> {
         let health = self.health.as_ref().filter(|_| self.has_agent == Some(true))?;
         let is_outdated = self.note.as_ref().is_some_and(|note| health.is_outdated_by(note));
@@ -205,7 +198,6 @@ impl MemberReport {
     }
 
     /// Returns whether it runs without participating.
-    #[doc(hidden)]
     pub fn is_idle(&self, now: LogTime) -> bool {
         self.condition(now) == Condition::Idle
     }
@@ -242,7 +234,6 @@ impl MemberReport {
 
 /// A decision that deliberately stops a part of the cluster's work.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HaltReport {
     /// The situation in one sentence.
     pub summary: String,
@@ -254,7 +245,6 @@ pub struct HaltReport {
 
 /// The knowledge of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "cluster, now and quorum are described by their types")]
 pub struct ClusterReport {
     pub cluster: ClusterId,
@@ -302,7 +292,6 @@ impl ClusterReport {
     ///
     /// Members that are dead, joining or yet to start are expected to be absent, so they do not count as
     /// removed. Neither does any member of a system with cold starts, which lists only those that are connected.
-    #[doc(hidden)]
     pub fn roster(&self) -> Option<Roster> {
         let members = self.members.iter().filter(|one| one.seat != Seat::Enforcer);
         let reports = members.map(|one| {
@@ -393,7 +382,6 @@ impl ClusterReport {
     }
 
     /// Lists the voters that run on wrong data, and get no good copy from a cluster that serves without them.
-    #[doc(hidden)]
     pub fn strays(&self) -> Vec<&MemberReport> {
         let mut sound = self.voters_that(Condition::Works).filter(|one| one.damage.is_none());
         let has_source = if self.needs_quorum() && !self.needs_cold_start {

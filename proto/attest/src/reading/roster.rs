@@ -6,7 +6,6 @@ use crate::mutant;
 
 /// The members and votes of a cluster, as its system counts them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Roster {
     /// The system's list. An entry has a `member` if any report identifies it.
     pub peers: Vec<Peer>,

@@ -5,7 +5,6 @@ use crate::shell;
 
 /// The first thing for an operator to run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FirstStep {
     /// Read the plan in `status`.
     Status,

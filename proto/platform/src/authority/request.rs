@@ -21,7 +21,6 @@ const COMMON_NAME_MAX: usize = 64;
 
 /// A request that cannot be created or is not acceptable.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RequestError {
     /// The text is not a PKCS#10 request.

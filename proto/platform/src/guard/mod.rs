@@ -164,7 +164,6 @@ impl Guard {
     }
 
     /// Like [`Self::sign_vote_on`], for a key that can refuse. The inner error is the key's.
-    #[doc(hidden)]
     pub fn try_sign_vote_on(
         &self,
         signer: &NoteSigner,
@@ -210,7 +209,6 @@ impl Guard {
     }
 
     /// Like [`Self::sign_permit`], for a key that can refuse. The inner error is the key's.
-    #[doc(hidden)]
     pub fn try_sign_permit(
         &self,
         signer: &NoteSigner,
@@ -275,7 +273,6 @@ impl Guard {
     }
 
     /// Like [`Self::sign_incarnation_after`], for a key that can refuse. The inner error is the key's.
-    #[doc(hidden)]
     pub fn try_sign_incarnation_after(
         &self,
         signer: &NoteSigner,

@@ -13,7 +13,6 @@ const RESERVED_DOMAIN: &str = ".quorate.internal";
 
 /// A summary of a certificate, which is not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CertificateInfo {
     /// The subject's distinguished name.
     pub subject: String,

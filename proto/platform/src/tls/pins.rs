@@ -20,7 +20,6 @@ use crate::identity::{Identity, IdentityError, Role};
 ///
 /// # Errors
 /// [`IdentityError::NotX509`].
-#[doc(hidden)]
 pub fn authority_digest(certificate: &[u8]) -> Result<Digest, IdentityError> {
     anchor(certificate).map(|anchor| digest_of(&anchor)).ok_or(IdentityError::NotX509)
 }

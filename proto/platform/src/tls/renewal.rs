@@ -72,7 +72,6 @@ impl Credentials {
 
 /// The reason why peers would refuse a certificate.
 #[derive(Debug, Error)]
-#[non_exhaustive]
 #[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CertificateRefused {
     #[error(transparent)]

@@ -24,7 +24,6 @@ use super::step::{Operation, PlannedStep, When};
 
 /// The steps that are due for one cluster.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct RecoveryPlan {
     /// The cluster's trouble.
     pub situation: Situation,
@@ -38,7 +37,6 @@ pub struct RecoveryPlan {
 
 /// A member that is compared with the others as the possible survivor.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Candidate {
     /// The member's state.
     pub member: Member,

@@ -173,7 +173,6 @@ impl Renderer {
     }
 
     /// Lists the words in [`Self::arguments`] that the reader has to replace.
-    #[doc(hidden)]
     pub fn placeholders(operation: &Operation) -> &'static [&'static str] {
         let Operation::Join { network, address: None, .. } = operation else { return &[] };
         if network.is_some() { &["HOST", "PORT"] } else { &["NETWORK", "HOST", "PORT"] }

@@ -19,7 +19,6 @@ pub const START_AGENT: &str =
 
 /// Writes the plans of one cluster for one reader.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct Renderer {
     /// The cluster's name.
     cluster: ClusterId,

@@ -159,7 +159,6 @@ impl Rejection {
     }
 
     /// Returns whether [`Self::remedy`] is the command that overrides a rule.
-    #[doc(hidden)]
     #[must_use]
     pub fn suggests_override(&self) -> bool {
         matches!(self, Self::Rule(refused) if matches!(refused.remedy(), Some(Remedy::Override(_))))

@@ -38,7 +38,6 @@ pub(crate) struct EvidenceTable {
 
 /// Misbehaviour that evidence proves.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Offence {
     /// Identifies the misbehaviour among those of one target, however the evidence is encoded.
     pub id: String,

@@ -42,7 +42,6 @@ impl Electorate {
     }
 
     /// Returns whether the voices are parties. Every party has an operator, so one voice shows it.
-    #[doc(hidden)]
     pub fn has_parties(&self) -> bool {
         self.observers.values().next().is_some_and(|keys| !keys.is_disjoint(&self.operators))
     }

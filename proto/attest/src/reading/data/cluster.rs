@@ -15,7 +15,6 @@ use crate::wording::DiskProblem;
 
 impl ClusterReadings {
     /// Adds each member's memory from the genuine `notes`: the newest, with the highest mark of any.
-    #[doc(hidden)]
     pub fn add_data(
         &mut self,
         (charter, cluster): (&Charter, &ClusterId),
@@ -37,27 +36,23 @@ impl ClusterReadings {
     }
 
     /// Sets the health that a member's agent has signed last.
-    #[doc(hidden)]
     pub fn set_health(&mut self, member: &MemberId, health: Option<Health>) {
         self.health.remove(member);
         self.health.extend(health.map(|health| (member.clone(), health)));
     }
 
     /// Returns the last health of `member`, however old.
-    #[doc(hidden)]
     pub fn last_health(&self, member: &MemberId) -> Option<&Health> {
         self.health.get(member)
     }
 
     /// Returns the health of `member` while its agent renews a reading that does not contradict it.
-    #[doc(hidden)]
     pub fn health(&self, member: &MemberId) -> Option<&Health> {
         let note = self.renewed(member)?;
         self.last_health(member).filter(|health| !health.is_outdated_by(note))
     }
 
     /// Returns the system's own member list, if a member gives one.
-    #[doc(hidden)]
     pub fn roster(&self) -> Option<Roster> {
         let members = self.members.keys().filter(|member| !self.enforcers.contains(*member));
         let reports = members.map(|it| (it, self.last_health(it), self.health(it).is_some()));
@@ -65,19 +60,16 @@ impl ClusterReadings {
     }
 
     /// Sets the memory of a member's data.
-    #[doc(hidden)]
     pub fn insert_data(&mut self, member: &MemberId, known: KnownData) {
         self.data.insert(member.clone(), known);
     }
 
     /// Returns the memory of a member's data, unless the member was dropped.
-    #[doc(hidden)]
     pub fn known_data(&self, member: &MemberId) -> Option<&KnownData> {
         self.data.get(member).filter(|_| self.members.contains_key(member))
     }
 
     /// Classifies the data of `member` by its last note, however old that is.
-    #[doc(hidden)]
     pub fn class(&self, member: &MemberId) -> DiskClass {
         let nothing = KnownData::default();
         let known = self.known_data(member).unwrap_or(&nothing);
@@ -99,7 +91,6 @@ impl ClusterReadings {
     }
 
     /// Returns the history and the highest position that `member` is remembered to have had.
-    #[doc(hidden)]
     pub fn mark(&self, member: &MemberId) -> Option<Reading> {
         let marked = self.known_data(member).and_then(|known| known.mark.as_ref());
         marked.map(|mark| mark.data.clone()).or_else(|| {
@@ -110,7 +101,6 @@ impl ClusterReadings {
     }
 
     /// Returns how far the last reading of `member` is below its own mark; 0 if they do not compare.
-    #[doc(hidden)]
     pub fn fall(&self, member: &MemberId) -> u64 {
         let both = self.mark(member).zip(self.of(member));
         let related = both.filter(|(mark, note)| mark.is_related_to(&note.reading));
@@ -118,7 +108,6 @@ impl ClusterReadings {
     }
 
     /// Returns the newest moment up to which the marks and readings cover every acknowledged write.
-    #[doc(hidden)]
     pub fn complete_until(&self) -> Option<LogTime> {
         let moments = self.voters().filter_map(|member| {
             let mark = self.known_data(member).and_then(|known| known.mark.as_ref());
@@ -134,7 +123,6 @@ impl ClusterReadings {
     ///
     /// `goal` is the position that the others must reach. The caller keeps it while `since` is the
     /// same, because the members of a busy cluster are never read at one position.
-    #[doc(hidden)]
     pub fn serves_without(
         &self,
         member: &MemberId,

@@ -145,7 +145,6 @@ impl Statement for DataNote {
 
 impl Signed<DataNote> {
     /// Verifies the signature under `charter`, and returns the member whose memory this is.
-    #[doc(hidden)]
     pub fn verified_member<'c>(&self, charter: &'c Charter) -> Option<&'c MemberId> {
         let DataNote { origin, cluster, agent, .. } = &self.statement;
         self.signing_member(charter, (origin, cluster, agent))

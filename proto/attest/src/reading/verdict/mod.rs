@@ -25,7 +25,6 @@ const HANDOVER: Span = Span::from_secs(3);
 
 /// Whether a cluster does its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ServiceState {
     /// It serves, and no member is known to fail.
     Serving,
@@ -46,7 +45,6 @@ words!(ServiceState {
 
 /// The reason why a cluster does not simply serve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Cause {
     /// Too few members are left.
     QuorumLost,
@@ -100,7 +98,6 @@ words!(Cause {
 
 /// The state of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Verdict {
     /// Whether it serves.
     pub state: ServiceState,
@@ -117,18 +114,14 @@ pub struct Verdict {
     /// Those of them that await their first start.
     pub unstarted: Vec<MemberId>,
     /// The charter's members that the system has removed. They are not missing.
-    #[doc(hidden)]
     pub unlisted: Vec<MemberId>,
     /// The causes that the members' agents name.
-    #[doc(hidden)]
     pub member_causes: BTreeSet<Word>,
     /// The members that need a person if their state lasts. One outside the charter has the system's name.
-    #[doc(hidden)]
     pub concerns: BTreeMap<String, Concern>,
 }
 
 /// The reason why a member may need a person.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Concern {
     /// Its agent reports that it is out or in trouble.
@@ -165,7 +158,6 @@ impl ClusterReport {
 
     /// Judges the cluster for a coordinator without a quorum, which may be the one that is cut off. If it
     /// hears only a minority, it names the members that it cannot reach, and calls none of them down.
-    #[doc(hidden)]
     pub fn verdict_of_minority(&self) -> Option<Verdict> {
         let counted = self.roster().map_or_else(|| self.clone(), |roster| self.counted_by(&roster));
         let verdict = counted.judge();
@@ -366,7 +358,6 @@ impl ClusterReport {
     }
 
     /// Returns whether a cold start is due. The only member that is left of several needs a declaration.
-    #[doc(hidden)]
     pub fn is_cold(&self) -> bool {
         let members = self.members.iter().filter(|one| one.seat != Seat::Enforcer);
         let live = members.filter(|one| one.has_agent == Some(true)).count();

@@ -11,7 +11,6 @@ use crate::wording::FirstStep;
 
 impl Cause {
     /// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.
-    #[doc(hidden)]
     pub const ELECTION_TIME: Span = Span::from_secs(10);
 }
 
