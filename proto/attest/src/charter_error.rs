@@ -136,13 +136,13 @@ impl Limit {
         Some(match (self, version) {
             (Self::MembersPerCluster, _) => version.limits().members,
             (Self::Members | Self::Clusters | Self::Operators, Version::V1) => return None,
-            (Self::Members, Version::V2 | Version::V3 | Version::V4) => 2_000,
-            (Self::Clusters, Version::V2 | Version::V3 | Version::V4) => 200,
-            (Self::Operators, Version::V2 | Version::V3 | Version::V4) => 64,
+            (Self::Members, _) => 2_000,
+            (Self::Clusters, _) => 200,
+            (Self::Operators, _) => 64,
             (Self::Rules, Version::V1) => 256,
-            (Self::Rules, Version::V2 | Version::V3 | Version::V4) => 2_000,
+            (Self::Rules, _) => 2_000,
             (Self::Bytes, Version::V1) => CHARTER_BYTES_MAX,
-            (Self::Bytes, Version::V2 | Version::V3 | Version::V4) => 960 << 10,
+            (Self::Bytes, _) => 960 << 10,
         })
     }
 

@@ -18,16 +18,21 @@ pub enum Version {
     V3 = 3,
     /// Starts crashed members on intact data, even during a storm.
     V4 = 4,
+    /// Counts agents and people separately.
+    V5 = 5,
 }
 
 impl Version {
     /// The newest version that this build implements.
-    pub const LATEST: Self = Self::V4;
+    pub const LATEST: Self = Self::V5;
+
+    /// The oldest version under which a deployment still decides. Older ones verify and replay.
+    pub const OLDEST_DECIDING: Self = Self::V4;
 
     /// Returns the version with this number, if this build implements it.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
-        [Self::V1, Self::V2, Self::V3, Self::V4]
+        [Self::V1, Self::V2, Self::V3, Self::V4, Self::V5]
             .into_iter()
             .find(|version| version.number() == number)
     }
@@ -37,7 +42,7 @@ impl Version {
     pub const fn limits(self) -> ClusterLimits {
         match self {
             Self::V1 => ClusterLimits::V1,
-            Self::V2 | Self::V3 | Self::V4 => ClusterLimits::V2,
+            Self::V2 | Self::V3 | Self::V4 | Self::V5 => ClusterLimits::V2,
         }
     }
 

@@ -30,6 +30,17 @@ impl Charter {
         self.version() >= Version::V4
     }
 
+    /// Returns whether the rules of version 5 apply.
+    pub fn is_v5(&self) -> bool {
+        self.version() >= Version::V5
+    }
+
+    /// Returns whether the rules are too old to decide anything new. The deployment then only
+    /// finishes what it has started, until the operators run `quorate upgrade`.
+    pub fn is_upgrade_pending(&self) -> bool {
+        self.version() < Version::OLDEST_DECIDING
+    }
+
     /// Returns whether `proposal` only starts a crashed member (rules version 4). No other agent than
     /// the member's own can know that its process is gone.
     pub fn starts_crashed(&self, proposal: &Proposal) -> bool {

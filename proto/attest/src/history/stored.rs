@@ -1,8 +1,8 @@
 //! The stored form of a [`History`], inside snapshots, journals and gate files.
 //!
 //! Version 1 is the fields in order. Version 2 puts [`History::V2_MARKER`] before them and
-//! [`V2`] after them. Version 3 has a marker of its own, and adds [`V3`] at the end. Version 4
-//! differs from it only in the marker. The charter in force selects the version, so the bytes and
+//! [`V2`] after them. Version 3 has a marker of its own, and adds [`V3`] at the end. Later versions
+//! differ from it only in the marker. The charter in force selects the version, so the bytes and
 //! the hash of a log under an older one never change.
 
 use std::io::{Read, Result, Write};
@@ -16,6 +16,7 @@ use crate::number::invalid_data;
 
 const V3_MARKER: [u8; 8] = *b"hist/v3\xff";
 const V4_MARKER: [u8; 8] = *b"hist/v4\xff";
+const V5_MARKER: [u8; 8] = *b"hist/v5\xff";
 
 impl History {
     /// The first bytes of a stored history of version 2.
@@ -27,6 +28,7 @@ impl History {
     #[must_use]
     pub fn stored_version(bytes: &[u8]) -> Version {
         match bytes.first_chunk() {
+            Some(&V5_MARKER) => Version::V5,
             Some(&V4_MARKER) => Version::V4,
             Some(&V3_MARKER) => Version::V3,
             Some(&Self::V2_MARKER) => Version::V2,
@@ -49,6 +51,7 @@ macro_rules! stored_fields {
                     Version::V2 => writer.write_all(&Self::V2_MARKER)?,
                     Version::V3 => writer.write_all(&V3_MARKER)?,
                     Version::V4 => writer.write_all(&V4_MARKER)?,
+                    Version::V5 => writer.write_all(&V5_MARKER)?,
                 }
                 $($field.serialize(writer)?;)+
                 if is_v2 {
