@@ -128,6 +128,18 @@ fn the_export_replays_to_the_same_hash() {
     );
 }
 
+#[test]
+fn the_certificate_verifies_only_unchanged() {
+    let copy = WorkingCopy::new();
+    let (proof, charter) = (copy.file("decision-1.tlog-proof"), copy.file("charter.leaf"));
+    let verify = ["log", "verify", &proof, "--charter", &charter];
+    let shown = copy.stdout("ana", &verify);
+    assert!(shown.contains("declare-dead"), "{shown}");
+    let text = std::fs::read_to_string(&proof).expect("the certificate");
+    std::fs::write(&proof, text.replacen("\nindex 1\n", "\nindex 2\n", 1)).expect("the copy");
+    assert!(!copy.run("ana", &verify).status.success());
+}
+
 /// Borsh stores a variant as its position, so these lists may only grow at the end.
 #[test]
 fn stored_kinds_and_classes_keep_their_numbers() {

@@ -5,7 +5,9 @@
 use std::fs;
 use std::time::Duration;
 
+use borsh::BorshDeserialize as _;
 use quorate_attest::charter::{Charter, Version};
+use quorate_attest::history::History;
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
 use quorate_node::trust::{Anchor, Trust};
@@ -15,7 +17,6 @@ use quorate_tests::{binary, manual, settings, wait};
 
 use super::files::{assert_agent_files_open, open_store};
 use super::upgrade::{amend, replays_equal, signed_upgrade};
-use super::{program_2, program_3};
 
 const WITHIN: Duration = Duration::from_secs(120);
 /// The survivor of the recovery, and the two that joined it.
@@ -58,9 +59,16 @@ async fn assert_opens_whole(name: &str, rules: Version) {
 
         let header = format!("quorate-gate-state/v{rules}\n");
         assert!(fs::read(GateState::path(&data)).expect("the file").starts_with(header.as_bytes()));
-        let running = program_2::running(&data, &line.cluster, &line.member);
-        assert_eq!(running.expect("the gate state").as_deref(), Some("2.4"));
+        let state = GateState::read(&GateState::path(&data), &line.cluster, &line.member);
+        let stored = state.expect("the gate state").pinned.history;
+        let history = History::deserialize(&mut stored.as_slice()).expect("the history");
+        let slot = &history.cluster(&line.cluster).expect("the cluster").standing.slot;
+        assert_eq!(slot.as_ref().expect("the action under way").token.to_string(), "2.4");
     }
+}
+
+fn status(copy: &WorkingCopy) -> serde_json::Value {
+    serde_json::from_slice(&copy.run("ana", &["status", "-o", "json"]).stdout).unwrap_or_default()
 }
 
 fn start_all(copy: &WorkingCopy) -> Vec<Process> {
@@ -127,10 +135,9 @@ async fn assert_carries_on(name: &str) {
         assert_only_n2_is_isolated(&copy, &running).await;
     }
 
-    let session = program_3::connect(&copy.path("config.toml"), "ana").expect("a session");
-    wait::until("the isolation is listed", WITHIN, async || {
-        let listed = program_3::restrictions(&session).await.ok()?;
-        listed.iter().any(|line| line == "kv member:n2 isolated").then_some(())
+    until("the isolation is listed", &running, || {
+        let listed = &status(&copy)["restrictions"][0];
+        listed["target"] == "member:n2" && listed["state"] == "isolated"
     })
     .await;
 
@@ -157,8 +164,7 @@ async fn assert_carries_on(name: &str) {
     let lines = fs::read_to_string(copy.path("replay.json")).expect("the report");
     let frozen: serde_json::Value = serde_json::from_str(&lines).expect("JSON");
     let frozen: u64 = frozen["size"].as_str().and_then(|it| it.parse().ok()).expect("the size");
-    let address = format!("127.0.0.1:{}", copy.port);
-    let size = program_2::log_size(&copy.path("operators/ana"), 1, address).await;
+    let size = status(&copy)["logSize"].as_str().and_then(|it| it.parse::<u64>().ok());
     assert!(size.expect("a status") >= frozen + 3, "two outcomes and a decision were appended");
 }
 

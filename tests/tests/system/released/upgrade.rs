@@ -5,11 +5,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::Version;
-use quorate_tests::client::now;
 use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
-use crate::released::program;
 use quorate_tests::working_copy::WorkingCopy;
 
 const WITHIN: Duration = Duration::from_secs(60);
@@ -93,12 +91,10 @@ async fn a_released_deployment_keeps_deciding_and_is_upgraded_by_amendment() {
     let coordinators = start_coordinators(&copy).await;
     let n2 = readmit_n2(&copy, binary::quorate()).await;
 
-    let address = format!("127.0.0.1:{}", copy.port);
-    let identity = copy.path("operators/ana");
-    let certificate =
-        program::fetch_certificate(&identity, &address, "kv", 2).await.expect("a certificate");
-    let charter = fs::read(copy.path("charter.leaf")).expect("the charter");
-    assert_eq!(program::verify(&charter, &certificate, now()).expect("it verifies"), "1.2 readmit");
+    let (proof, charter) = (copy.file("2.tlog-proof"), copy.file("charter.leaf"));
+    fs::write(&proof, copy.stdout("ana", &["decision", "certificate", "2"])).expect("a file");
+    let shown = copy.stdout("ana", &["log", "verify", &proof, "--charter", &charter]);
+    assert!(shown.contains("readmit"), "{shown}");
 
     // n1's agent last reported under the released program. n3 is tombstoned and not asked.
     let note = signed_upgrade(&copy);
