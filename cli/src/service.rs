@@ -94,7 +94,7 @@ pub(crate) trait ConfigRefused: std::error::Error {
     fn names_file(&self) -> bool;
 }
 
-impl ConfigRefused for quorate_coordinator::config::ConfigError {
+impl ConfigRefused for quorate_coordinator::runtime::config::ConfigError {
     fn is_missing(&self) -> bool {
         matches!(self, Self::Missing { .. })
     }

@@ -26,12 +26,3 @@ pub mod transport;
 
 pub use app::{Coordinator, Running, StartError};
 pub use runtime::config::Config;
-
-// Released paths. `create` is both a module and its function.
-pub use admission::access;
-pub use api::{grpc as service, http};
-pub use app::shutdown;
-pub use replica::{handle, raft};
-pub use runtime::{clock, config, environment as ground};
-pub use storage::{catalog, create, create::create, records, replay, store_watch};
-pub use tasks::leader;

@@ -15,7 +15,7 @@ use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::{CosignTime, Span};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::proof::TlogProof;
-use quorate_coordinator::replay::{Replay, ReplayError, Replayed};
+use quorate_coordinator::storage::replay::{Replay, ReplayError, Replayed};
 use quorate_proto::pb::v1::{GetCheckpointRequest, ListLeavesRequest, View};
 
 use self::signatures::Checkers;

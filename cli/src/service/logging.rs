@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use quorate_attest::terminal::{escape, escape_json};
-use quorate_coordinator::raft::LOG_FILTER;
+use quorate_coordinator::replica::raft::LOG_FILTER;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::FormatFields;

@@ -50,9 +50,6 @@ use self::{
     permits::Flow,
 };
 
-// Released names.
-pub use self::{AdmissionLayer as Door, Permits as Places};
-
 pub(crate) type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 
 /// The tower layer that admits calls to a port. Cheap to clone.

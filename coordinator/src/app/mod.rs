@@ -38,8 +38,6 @@ pub use self::{
     pulse::Pulse,
     running::{Addresses, Running},
 };
-// Released path.
-pub use crate::runtime::Readiness;
 use crate::{
     admission::{AdmissionLayer, Verifiers, Watches},
     api::grpc::{Context, feed::Feed},
@@ -50,6 +48,7 @@ use crate::{
         raft::{self, Raft, membership, rollback, server::RaftServer, skew_check::SkewCheck},
     },
     runtime::{
+        Readiness,
         config::Config,
         environment::{Environment, Listener},
     },

@@ -112,7 +112,7 @@ async fn measure(config: &Config) -> Result<(), StartError> {
     let directory = config.data_dir.clone();
     let measured = {
         let directory = directory.clone();
-        blocking::run(move || quorate_store::fsync::measure(&directory, FSYNC_ROUNDS))
+        blocking::run(move || quorate_store::disk::fsync::measure(&directory, FSYNC_ROUNDS))
     };
     let times = measured
         .await

@@ -13,9 +13,6 @@ use tokio::{
 
 use crate::runtime::{clock::Clock, config::Config};
 
-// Released names.
-pub use self::Environment as Ground;
-
 /// Clock, disk and network of one coordinator.
 #[derive(Clone)]
 pub struct Environment {

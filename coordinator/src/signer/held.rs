@@ -43,9 +43,6 @@ pub struct ReceivedStatements {
     released: Option<LogTime>,
 }
 
-// Released names.
-pub use self::ReceivedStatements as Held;
-
 impl ReceivedStatements {
     /// Stores each verified signature of a veto separately, so that one that does not count cannot
     /// hide one that does. Returns whether any is new.

@@ -30,8 +30,6 @@ pub mod tracker;
 pub mod verify;
 mod window;
 
-// Released path.
-pub use self::tracker as book;
 use std::{sync::Arc, time::Duration};
 
 use quorate_attest::{

@@ -16,9 +16,6 @@ use quorate_attest::{
     note::SignatureLine,
 };
 
-// Released names.
-pub use self::Tracker as Book;
-
 /// Heads remembered for each key: the newest ones.
 const HEADS_PER_KEY: usize = 32;
 

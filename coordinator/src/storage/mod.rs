@@ -1,7 +1,7 @@
 //! The data directory: its creation and size, execution records, the decision index, log replay and recovery.
 
 pub mod catalog;
-pub mod create;
+mod create;
 pub mod ignored;
 pub(crate) mod letters;
 mod notes;
@@ -15,3 +15,5 @@ pub mod rolled_back;
 pub mod store_watch;
 pub mod survivor;
 pub mod suspension;
+
+pub use self::create::{CreateError, create};

@@ -37,9 +37,6 @@ use super::deadline::Deadline;
 pub use crate::admission::Connection;
 use crate::{admission::access::Caller, runtime::environment::Listener};
 
-// Released names.
-pub use self::Authentication as Door;
-
 /// Limits of one listener.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {

@@ -8,9 +8,6 @@ use quorate_store::codec::{self, CodecError, Record};
 use super::peer_clocks::PeerClocks;
 use crate::runtime::clock::Clock;
 
-// Released names.
-pub use self::EnvelopeContext as Desk;
-
 /// Version of the codec whose bytes travel in a message's body.
 pub const CODEC: u32 = codec::VERSION as u32;
 

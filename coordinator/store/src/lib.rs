@@ -51,15 +51,3 @@ pub use types::{
 };
 pub use writer::stall::STALL_MAX;
 pub use writer::{CommitObserver, WriterMode};
-
-// Released paths.
-#[cfg(feature = "torn-disk")]
-pub use disk::torn as torn_disk;
-pub use disk::{fsync, quota};
-pub use state_machine::owner;
-
-/// The released path of [`types`] and [`Snapshot`].
-pub mod type_config {
-    pub use crate::snapshot::Snapshot;
-    pub use crate::types::*;
-}

@@ -1,6 +1,6 @@
 //! The file of `init` is read as it is written; everything else is refused by name.
 
-use quorate_coordinator::config::{Config, ConfigError};
+use quorate_coordinator::runtime::config::{Config, ConfigError};
 
 const WHOLE: &str = r#"
 id = 1

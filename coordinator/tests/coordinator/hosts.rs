@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_coordinator::{Config, Coordinator, Running, ground::Ground};
+use quorate_coordinator::{Config, Coordinator, Running, runtime::environment::Environment};
 use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{Dial, Io, tcp},
@@ -68,8 +68,8 @@ impl Site {
         let starting = deployment.configs.iter().map(|(id, path)| {
             let mut config = Config::load(path).unwrap();
             change(&mut config);
-            let ground = Ground { dial: firewall.dial(*id), ..Ground::machine() };
-            async move { (*id, Coordinator::start_on(config, ground).await.unwrap()) }
+            let environment = Environment { dial: firewall.dial(*id), ..Environment::machine() };
+            async move { (*id, Coordinator::start_on(config, environment).await.unwrap()) }
         });
         let running = futures::future::join_all(starting).await.into_iter().collect();
         let config = Config::load(&deployment.configs[&1]).unwrap();

@@ -19,7 +19,7 @@ use quorate_attest::{
     log_time::Span,
     signed::Signed,
 };
-use quorate_coordinator::{Config, Running, handle::Asked};
+use quorate_coordinator::{Config, Running, replica::handle::Submission};
 use quorate_core::Body;
 use quorate_platform::identity::Role;
 use quorate_proto::{
@@ -74,7 +74,7 @@ async fn a_coordinator_that_missed_purged_entries_catches_up_by_snapshot_and_cos
     let here = until("a leader", || async { leader(&running) }).await;
     within("the log is purged", async {
         while running[&here].handle().raft_view().purged_index <= away {
-            let ticked = running[&here].handle().propose(Asked::internally(Body::Tick)).await;
+            let ticked = running[&here].handle().propose(Submission::internally(Body::Tick)).await;
             ticked.unwrap().outcome.unwrap();
         }
     })

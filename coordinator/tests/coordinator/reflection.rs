@@ -91,7 +91,7 @@ async fn a_generic_client_finds_every_service_and_its_health() {
 /// The reference takes its roles from the `.proto` comments, which the server does not read.
 #[test]
 fn the_api_reference_lists_the_roles_that_the_server_admits() {
-    use quorate_coordinator::access::{Admits, PATHS};
+    use quorate_coordinator::admission::access::{Admits, PATHS};
 
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/grpc-api.md");
     let page = std::fs::read_to_string(page).unwrap();

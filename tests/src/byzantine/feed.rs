@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::bytes::Bytes;
-use quorate_coordinator::clock::Clock;
+use quorate_coordinator::runtime::clock::Clock;
 use quorate_proto::pb::raft::v1::Message;
 use quorate_proto::pb::raft::v1::raft_client::RaftClient;
 use quorate_store::codec::VERSION;

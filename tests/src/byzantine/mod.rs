@@ -23,7 +23,7 @@ use quorate_attest::id::KeyName;
 use quorate_attest::key::CosignSigner;
 use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
-use quorate_coordinator::clock::Clock;
+use quorate_coordinator::runtime::clock::Clock;
 use quorate_core::{Body, Outcome, Rejection};
 use quorate_platform::key_file;
 use quorate_platform::tls::TlsMaterial;

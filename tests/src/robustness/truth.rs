@@ -8,7 +8,7 @@ use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::note::Note;
-use quorate_coordinator::replay::Replay;
+use quorate_coordinator::storage::replay::Replay;
 use quorate_proto::pb::v1::ProposalState;
 
 use super::checker::{LoggedDecision, Replica, Truth, Violation};

@@ -16,8 +16,8 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_coordinator::signer::verify::{Pinned, SavedState, StateKey, Verifier};
 use quorate_core::{Body, Command};
 use quorate_store::disk::SimulatedDisk;
+use quorate_store::disk::torn::{Chance, TornDisk};
 use quorate_store::solo::Solo;
-use quorate_store::torn_disk::{Chance, TornDisk};
 use quorate_store::{
     Disk, HeadRequest, Leaves, MachineHandle, OpenOptions, PeerNode, Proposed, SignOnce, Store,
     StoreFile, StoreGuard, WriterMode,

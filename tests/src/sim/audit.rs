@@ -9,7 +9,7 @@ use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::note::Note;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_coordinator::replay::Replay;
+use quorate_coordinator::storage::replay::Replay;
 use quorate_platform::identity::Role;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, ProposalState, View};

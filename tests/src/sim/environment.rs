@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_coordinator::clock::Clock;
+use quorate_coordinator::runtime::clock::Clock;
 use quorate_coordinator::runtime::environment::{Environment, Listener, Storage};
 use quorate_proto::client::{Dial, Io};
-use quorate_store::torn_disk::TornDisk;
+use quorate_store::disk::torn::TornDisk;
 use tokio::sync::watch;
 use turmoil::net::{TcpListener, TcpStream};
 

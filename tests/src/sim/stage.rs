@@ -10,8 +10,8 @@ use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
-use quorate_coordinator::handle::Handle;
-use quorate_coordinator::raft::membership::roster;
+use quorate_coordinator::replica::handle::Handle;
+use quorate_coordinator::replica::raft::membership::roster;
 use quorate_coordinator::signer::SignerHandle;
 
 use super::environment::{EPOCH, since_1970};

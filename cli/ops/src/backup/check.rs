@@ -8,7 +8,7 @@ use quorate_attest::export::Root;
 use quorate_attest::id::{CharterId, Digest, Origin};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::remediation;
-use quorate_coordinator::replay::Replay;
+use quorate_coordinator::storage::replay::Replay;
 use zeroize::Zeroizing;
 
 use super::format::{Item, Kind, Reader, refused};

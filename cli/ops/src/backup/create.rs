@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Digest;
-use quorate_coordinator::{Config, records};
+use quorate_coordinator::{Config, storage::records};
 use quorate_platform::file;
 use quorate_proto::client::CallError;
 use quorate_proto::error_code::ErrorCode;

@@ -224,7 +224,8 @@ impl Writer<'_> {
 
     /// Creates the stores of one coordinator: `run` never does.
     fn stores(&self, config: &Path) -> Result<(), Failure> {
-        quorate_coordinator::create(config).map_err(|error| Failure::file(config, chain(&error)))
+        quorate_coordinator::storage::create(config)
+            .map_err(|error| Failure::file(config, chain(&error)))
     }
 
     fn file(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use quorate_attest::certificate::judge_freshness;
 use quorate_attest::export::Root;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::memory::UNSETTLED_FACT;
-use quorate_coordinator::replay::Replay;
+use quorate_coordinator::storage::replay::Replay;
 use serde::Serialize;
 
 use super::plan_file::Plan;

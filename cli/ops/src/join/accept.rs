@@ -92,7 +92,7 @@ pub fn create_store(config: &Path) -> Result<(), Failure> {
         let message = format!("{}: is not empty and is left unchanged", loaded.data_dir.display());
         return Err(Failure::local(LocalReason::FileExists, message).help("move its files aside"));
     }
-    quorate_coordinator::create(config).map_err(|error| failed(&error))
+    quorate_coordinator::storage::create(config).map_err(|error| failed(&error))
 }
 
 /// A role's folder, whose key the grant was checked against.

@@ -39,7 +39,7 @@ pub async fn open(session: &Session, status: &GetStatusResponse) -> Result<Vec<S
 /// # Errors
 /// No coordinator answers, or the log does not verify.
 pub async fn read(session: &Session, charter: &Charter) -> Result<Replay, Failure> {
-    let mut verifier = quorate_coordinator::replay::Replay::new(Root::OwnCharter);
+    let mut verifier = quorate_coordinator::storage::replay::Replay::new(Root::OwnCharter);
     let (mut replay, mut read) = (Replay::default(), Ok(()));
     audit::export_to(session, &mut |bytes| {
         let pushed = verifier.push(bytes, |_, leaf| {

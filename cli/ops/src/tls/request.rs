@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_coordinator::config::Config;
+use quorate_coordinator::runtime::config::Config;
 use quorate_platform::authority::generate_key;
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Identity;

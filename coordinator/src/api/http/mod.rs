@@ -8,8 +8,6 @@ mod tiles;
 
 use axum::{Router, routing::get};
 
-// Released path.
-pub use crate::transport::accept;
 use crate::{
     replica::handle::Handle,
     runtime::Readiness,

@@ -41,9 +41,6 @@ use crate::{
     transport::peers::Peers,
 };
 
-// Released names.
-pub use self::Submission as Asked;
-
 /// A handle to the replica. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {

@@ -24,10 +24,7 @@ use openraft::{ConfigError, SnapshotPolicy, async_runtime::WatchReceiver};
 use quorate_store::{Fault, FaultCell, StateMachine, TypeConfig};
 use tokio_util::sync::CancellationToken;
 
-// Released paths.
-pub use self::skew_check as clock_door;
 use crate::runtime::config::RaftConfig;
-pub use crate::transport::{envelope, peer_clocks, peers};
 
 /// The default log filter. openraft's core would log every heartbeat; its engine logs votes and
 /// roles.

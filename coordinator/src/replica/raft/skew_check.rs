@@ -21,9 +21,6 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::runtime::clock::Clock;
 
-// Released names.
-pub use self::{IdleLeader as Calm, SkewCheck as ClockDoor};
-
 /// The leader's entries lie ahead of this coordinator's clock.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("log time {ahead} is more than 2 s ahead of this coordinator's clock")]

@@ -4,7 +4,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::vote::{RaftLeaderId, RaftVote};
 use quorate_core::MachineVersion;
 use quorate_store::codec::{self, CodecError, NUMBER_MAX, StreamAppendAnswer};
-use quorate_store::torn_disk::Chance;
+use quorate_store::disk::torn::Chance;
 use quorate_store::{
     Entry, EntryPayload, LeaderId, LogId, Proposed, SnapshotChunk, TypeConfig, Vote,
 };

@@ -87,7 +87,7 @@ async fn the_quota_counts_the_files_and_says_when_it_is_exceeded() {
     let sizes = StoreFile::ALL.map(|file| directory.path().join(file.file_name()));
     let sum: u64 = sizes.iter().map(|path| std::fs::metadata(path).unwrap().len()).sum();
     assert_eq!(usage.used, sum);
-    assert!(directory.path().join(quorate_store::quota::BALLAST_FILE).exists());
+    assert!(directory.path().join(quorate_store::disk::quota::BALLAST_FILE).exists());
     close(store).await;
 
     let options = OpenOptions { quota_bytes: Some(sum / 2), ..options() };

@@ -23,7 +23,10 @@ use quorate_attest::{
     signed::Signed,
     vote::{Verdict, Veto, Vote},
 };
-use quorate_coordinator::{Config, Coordinator, Running, clock::Clock, ground::Ground};
+use quorate_coordinator::{
+    Config, Coordinator, Running,
+    runtime::{clock::Clock, environment::Environment},
+};
 use quorate_platform::{
     authority::Authority,
     identity::{Identity, Role},
@@ -163,7 +166,7 @@ impl Deployment {
         );
         let path = folder.join("coordinator.toml");
         std::fs::write(&path, text).unwrap();
-        quorate_coordinator::create(&path).unwrap();
+        quorate_coordinator::storage::create(&path).unwrap();
         path
     }
 
@@ -193,7 +196,7 @@ impl Deployment {
         let mut config = Config::load(&self.configs[&id]).unwrap();
         change(&mut config);
         let clock = Clock::shifted(Arc::clone(&self.shifts[&id]));
-        Coordinator::start_on(config, Ground::machine().with_clock(clock)).await
+        Coordinator::start_on(config, Environment::machine().with_clock(clock)).await
     }
 
     /// Starts all and waits until everybody is ready.

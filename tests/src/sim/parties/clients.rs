@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_coordinator::handle::Handle;
+use quorate_coordinator::replica::handle::Handle;
 use quorate_coordinator::storage::ignored;
 use quorate_core::{Body, Machine};
 use quorate_platform::identity::Role;

@@ -6,7 +6,7 @@ use std::process::{Command, Output};
 
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::Digest;
-use quorate_coordinator::records;
+use quorate_coordinator::storage::records;
 use quorate_harness::process::isolated;
 use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::log::WholeLog;
