@@ -236,8 +236,7 @@ mod tests {
     /// Returns whether a declaration with `params` may skip its wait, and the milliseconds from its
     /// decision to its earliest and to its latest start.
     fn window(version: Version, params: &[&str]) -> (bool, u64, u64) {
-        let mut world = World::new();
-        world.amend_to(version);
+        let mut world = World::under(version);
         let proposal = world.proposal(Kind::DeclareDead, "cluster:demo", &["n1"], params);
         let charter = world.history.charter();
         let first = charter.earliest_start(&proposal, world.now).since(world.now).get();
@@ -249,16 +248,16 @@ mod tests {
         let cited = ["stop", "proof"].map(|how| format!("dead n3 {how}:{}", Digest::of(b"it")));
         let [stop, proof] = cited.each_ref().map(String::as_str);
         let (off, earlier) = ("dead n2 attest:stays-off", "dead n2 attest:power-off");
-        let waits = window(Version::V3, &[earlier]);
+        let waits = window(Version::LATEST, &[earlier]);
         assert_eq!((waits.0, waits.1), (false, 602_000));
         let former = "former n2/0a0b0c0d attest:stays-off";
         for params in [&[off][..], &[off, stop], &[off, proof], &[proof], &[stop, former]] {
-            assert_eq!(window(Version::V3, params), (true, 0, waits.2), "{params:?}");
+            assert_eq!(window(Version::LATEST, params), (true, 0, waits.2), "{params:?}");
         }
         for params in [&[earlier, proof][..], &[off, "former n2/0a0b0c0d attest:off"]] {
-            assert_eq!(window(Version::V3, params), waits, "{params:?}");
+            assert_eq!(window(Version::LATEST, params), waits, "{params:?}");
         }
         assert_eq!(window(Version::V2, &[off, proof]), waits);
-        assert_eq!(window(Version::V3, &[stop]), (false, 0, waits.2 - waits.1));
+        assert_eq!(window(Version::LATEST, &[stop]), (false, 0, waits.2 - waits.1));
     }
 }

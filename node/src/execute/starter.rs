@@ -341,17 +341,10 @@ fn leaf_of(
 #[cfg(test)]
 mod tests {
     use quorate_attest::agent_statement::Effect;
-    use quorate_attest::charter::Version;
     use quorate_attest::key::{NoteSigner, VerifierKey};
     use quorate_world::{CLUSTER, World, agent_secret, note_signer};
 
     use super::*;
-
-    fn world() -> World {
-        let mut world = World::new();
-        world.amend_to(Version::V3);
-        world
-    }
 
     /// Decides a cold start of n1, after which n2 and n3 return and n4 stays out.
     fn decide_start(world: &mut World) -> LeafIndex {
@@ -385,7 +378,7 @@ mod tests {
 
     #[test]
     fn only_a_returning_member_follows_an_effective_start_until_it_has_participated() {
-        let (mut effective, mut failed) = (world(), world());
+        let (mut effective, mut failed) = (World::new(), World::new());
         decide_start(&mut effective);
         assert!(!is_due(&effective, "n2", 0), "the survivor has not reported");
         effective.finish("n1", Effect::Effective);
@@ -399,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_host_that_replaced_another_after_the_start_does_not_follow_it_and_a_rotated_key_does() {
-        let mut world = world();
+        let mut world = World::new();
         let leaf = decide_start(&mut world);
         world.finish("n1", Effect::Effective);
         replace_n3(&mut world, "new host");
@@ -414,7 +407,7 @@ mod tests {
 
     #[test]
     fn a_host_that_joined_before_the_start_follows_it_on_the_certificate_of_that_start() {
-        let mut world = world();
+        let mut world = World::new();
         // The world votes with the first keys, so the second replacement brings that of n3 back.
         replace_n3(&mut world, "new host");
         replace_n3(&mut world, "n3");

@@ -521,7 +521,7 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use quorate_attest::agent_statement::Effect;
-    use quorate_attest::charter::{Settlement, Version};
+    use quorate_attest::charter::Settlement;
     use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
     use quorate_attest::reading::data::Start;
     use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
@@ -687,11 +687,7 @@ mod tests {
 
     #[test]
     fn an_agent_that_was_down_during_a_restore_takes_no_new_decision_for_a_lost_one() {
-        let [mut lost, mut isolated, mut declared] = [(); 3].map(|()| {
-            let mut world = World::new();
-            world.amend_to(Version::V3);
-            world
-        });
+        let [mut lost, mut isolated, mut declared] = [(); 3].map(|()| World::new());
         let mut memory = Memory::default();
         declare_n1(&mut lost);
         assert_eq!(record(&mut memory, &mut lost, at(40)).joined, 1);
@@ -711,7 +707,6 @@ mod tests {
     #[test]
     fn foreign_data_becomes_the_history_only_by_an_effective_declaration() {
         let (mut memory, mut world) = (Memory::default(), World::new());
-        world.amend_to(Version::V3);
         let mut start = |world: &mut World, attempt: fn(Reading) -> Attempt, history: &str| {
             let mut data = Reading::at(Some(40));
             data.history = history.parse().ok();
@@ -730,7 +725,6 @@ mod tests {
     #[test]
     fn a_survivor_that_stops_before_its_new_mark_starts_only_on_the_declared_data() {
         let (mut memory, mut world) = (Memory::default(), World::new());
-        world.amend_to(Version::V3);
         let data = |position| {
             let mut data = Reading::at(Some(position));
             (data.history, data.flushed) = ("a".parse().ok(), Some(position));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{Charter, OperatorLine, Version};
+use quorate_attest::charter::{Charter, OperatorLine};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::leaf::{Decision, Leaf};
@@ -59,7 +59,6 @@ fn of_ana() -> Consent {
 /// Makes the parties a (ana, n1), b (ben, n2, n4) and c (chen, n3), with one coordinator each.
 pub(crate) fn name_parties(charter: &mut Charter) {
     let party = |at: usize| ["a", "b", "c", "b"][at].parse().expect("a party");
-    charter.set_version(Version::V4);
     charter.set_parties();
     for (at, id) in [1, 2, 3].into_iter().enumerate() {
         charter.operator[at].domain = Some(party(at));
@@ -72,8 +71,7 @@ pub(crate) fn name_parties(charter: &mut Charter) {
 
 /// Returns the host of n1, before any decision.
 fn host(settings: Option<Consent>) -> DecidedAction {
-    let (directory, mut world) = (tempfile::tempdir().expect("directory"), World::new());
-    world.amend_to(Version::V4);
+    let (directory, world) = (tempfile::tempdir().expect("directory"), World::new());
     let (stand_in, index) =
         (StandIn::default(), world.history.size().last_index().expect("a leaf"));
     let mut stage =

@@ -1,7 +1,7 @@
 //! The survivor's wait after an amendment has shortened max-age from 10 minutes to 1.
 
 use quorate_attest::certificate::OutsideWindow;
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
@@ -14,13 +14,12 @@ use crate::common::world::{World, note_signer};
 fn amended() -> World {
     let mut world = World::new();
     let former = world.history.charter();
-    let mut next = Charter {
+    let next = Charter {
         epoch: former.epoch.next().expect("an epoch"),
         previous: Some(former.id()),
         max_age: Span::from_secs(60),
         ..former.clone()
     };
-    next.set_version(Version::V2);
     let lines = ["ana", "ben"].map(|id| note_signer("operator", id).sign(&next)).to_vec();
     world.append(&Leaf::Charter(Signed::new(next, lines)));
     world

@@ -6,7 +6,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_attest::agent_statement::Answer;
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::Span;
@@ -84,10 +83,10 @@ struct Survivor {
 }
 
 impl Survivor {
-    /// Declares `after` the amendment to version 3, with the evidence `n2` and `n3`.
+    /// Declares `after` an amendment, with the evidence `n2` and `n3`.
     fn declared(after: Span, n2: &str, n3: &str) -> Self {
         let mut world = World::new();
-        world.amend_to(Version::V3);
+        world.amend();
         let mut trust = world.trust();
         world.advance(after);
         let certificate = declare(&mut world, [n2, n3, STAYS_OFF]);
@@ -232,7 +231,7 @@ async fn power_does_not_contradict_the_proof_of_a_closed_switch_port() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_agent_needs_no_coordinator_to_open_its_gate_until_the_charter_changes() {
     let mut world = World::new();
-    world.amend_to(Version::V3);
+    world.amend();
     let mut gate = TestGate::open(&world, "n1", "").await;
     gate.close().await;
     let pinned = world.trust().pinned().expect("a head");

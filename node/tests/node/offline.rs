@@ -10,12 +10,10 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Report;
 use quorate_attest::charter::{Charter, Version};
-use quorate_attest::history::History;
 use quorate_attest::id::{Digest, KeyName, MemberId, Nonce};
 use quorate_attest::key::{ExternalKey, NoteSigner, SignRefused, StatementText};
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::merkle::MemoryHashes;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::operator_statement::Override;
@@ -96,16 +94,11 @@ fn by_operators(charter: Charter) -> Signed<Charter> {
 }
 
 impl Site {
-    fn new(version: Version) -> Self {
-        let mut world = World::new();
-        let mut charter = world.charter.statement.clone();
-        charter.set_version(version);
-        world.charter = by_operators(charter);
-        let leaf = Leaf::Charter(world.charter.clone());
-        world.history = History::found(&leaf, Signatures::Verify).expect("a charter").0;
-        world.hashes = MemoryHashes::new();
-        world.hashes.append(&leaf.to_bytes());
-        world.leaves = vec![leaf.to_bytes()];
+    fn new() -> Self {
+        Self::of(World::new())
+    }
+
+    fn of(world: World) -> Self {
         let mut site = Self {
             world,
             directory: tempfile::tempdir().expect("a directory"),
@@ -272,18 +265,18 @@ fn assert_missing(decided: Result<Allowed, Refusal>, words: &str) {
 }
 
 #[test]
-fn a_member_starts_on_the_statements_of_all_others_under_version_2_only() {
-    let site = Site::new(Version::V2);
+fn a_member_starts_on_the_statements_of_all_others_except_under_version_1() {
+    let site = Site::new();
     let allowed = site.start("n2", &[]).expect("it starts");
     assert!(allowed.warnings.iter().any(|it| it.contains("statements of 3")), "{allowed:?}");
     assert_missing(site.start("n2", &["n4"]), "no statement from n4: it is down");
-    let released = Site::new(Version::V1);
+    let released = Site::of(World::under(Version::V1));
     assert!(matches!(released.start("n2", &[]), Err(Refusal::Stale { .. })));
 }
 
 #[test]
 fn a_host_that_booted_during_the_outage_needs_statements_even_with_a_fresh_head() {
-    let site = Site::new(Version::V2);
+    let site = Site::new();
     let path = GateState::path(&site.data("n2"));
     let state = GateState { heard: None, ..GateState::read_any(&path).expect("a state") };
     state.write(&path).expect("a file");
@@ -297,7 +290,7 @@ fn a_host_that_booted_during_the_outage_needs_statements_even_with_a_fresh_head(
 
 #[test]
 fn statements_are_accepted_although_the_wall_clock_is_behind() {
-    let site = Site::new(Version::V2);
+    let site = Site::new();
     let behind = site.world.now.saturating_sub(Span::from_secs(3_600));
     let gate = |down| site.gate_at("n2", behind, site.replies("n2", down), Duration::ZERO);
     gate(&[]).decide(Means::Ordinary).expect("it starts");
@@ -306,7 +299,7 @@ fn statements_are_accepted_although_the_wall_clock_is_behind() {
 
 #[test]
 fn statements_count_for_ten_seconds_from_the_nonce() {
-    let site = Site::new(Version::V2);
+    let site = Site::new();
     let taking = |ms| {
         let gate =
             site.gate_at("n2", site.later(), site.replies("n2", &[]), Duration::from_millis(ms));
@@ -318,7 +311,7 @@ fn statements_count_for_ten_seconds_from_the_nonce() {
 
 #[test]
 fn a_statement_counts_for_its_own_nonce_member_and_signer_only() {
-    let site = Site::new(Version::V2);
+    let site = Site::new();
     let decide =
         |replies| site.gate_at("n2", site.later(), replies, Duration::ZERO).decide(Means::Ordinary);
     assert_missing(decide(site.replies("n3", &[])), "signed for another start");
@@ -336,7 +329,7 @@ fn a_statement_counts_for_its_own_nonce_member_and_signer_only() {
 
 #[test]
 fn a_preflight_waits_for_given_statements_and_only_a_leaf_ends_the_suspension() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let (first, second) = (site.declaration(), site.declaration());
     let restart = site.world.proposal(Kind::Restart, "member:n1", &["n1"], &[]);
     assert_eq!(site.statements("n1").suspend(&restart).expect("a file"), Duration::ZERO);
@@ -369,7 +362,7 @@ fn a_preflight_waits_for_given_statements_and_only_a_leaf_ends_the_suspension() 
 
 #[test]
 fn a_damaged_or_unwritable_record_gives_no_statement() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let path = site.data("n1").join("peer.statements");
     fs::write(&path, b"quorate-peer-statements/v1\n").expect("a file");
     assert_missing(site.start("n2", &[]), "was damaged; delete it");
@@ -386,7 +379,7 @@ fn a_damaged_or_unwritable_record_gives_no_statement() {
 
 #[test]
 fn nothing_overrides_a_tombstone_a_hold_or_a_fence() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let with_permit = |site: &Site, member, down: &[&str]| {
         let mut gate = site.gate(member, down);
         site.offer(&gate.request_permit().expect("a request"), &TWO);
@@ -406,7 +399,7 @@ fn nothing_overrides_a_tombstone_a_hold_or_a_fence() {
 
 #[test]
 fn only_a_listed_agent_of_the_same_cluster_gets_a_statement() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let mut charter = site.world.history.charter().clone();
     charter.epoch = charter.epoch.next().expect("an epoch");
     charter.previous = Some(site.world.history.charter_id());
@@ -432,7 +425,7 @@ fn only_a_listed_agent_of_the_same_cluster_gets_a_statement() {
 
 #[test]
 fn a_gate_accepts_an_older_epoch_and_no_newer_one() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     site.amend();
     site.learn(&["n1"]);
     assert_missing(
@@ -444,7 +437,7 @@ fn a_gate_accepts_an_older_epoch_and_no_newer_one() {
 
 #[test]
 fn statements_work_again_after_a_declaration_and_never_for_a_former_host() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let declaration = site.declaration();
     site.statements("n1").suspend(&declaration).expect("a file");
     let index = site.world.decide(&declaration, None);
@@ -469,7 +462,7 @@ fn statements_work_again_after_a_declaration_and_never_for_a_former_host() {
 
 #[test]
 fn a_permit_needs_two_operators_and_starts_its_own_gate_once() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let mut gate = site.gate("n2", &["n3"]);
     let request = gate.request_permit().expect("a request");
     assert_missing(gate.decide(Means::Ordinary), "no statement from n3");
@@ -498,7 +491,7 @@ fn a_permit_needs_two_operators_and_starts_its_own_gate_once() {
 
 #[test]
 fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_ended() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let ana = note_signer("operator", "ana");
     let sign = |site: &Site, member: &str, other: Option<&str>| {
         let request = site.gate(member, &[]).request_permit().expect("a request");
@@ -549,7 +542,7 @@ impl ExternalKey for RefusingKey {
 
 #[test]
 fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     let ana = note_signer("operator", "ana");
     let (name, public) = (ana.vkey().name().clone(), ana.vkey().public().clone());
     let refusing = NoteSigner::external(name, public, Box::new(RefusingKey));
@@ -580,7 +573,7 @@ impl ExternalKey for LockCheckingKey {
 
 #[test]
 fn the_guard_stays_locked_while_a_permit_is_signed() {
-    let site = Site::new(Version::V2);
+    let site = Site::new();
     let ana = note_signer("operator", "ana").vkey().clone();
     let key = Box::new(LockCheckingKey(site.directory.path().join("ana.pem.guard")));
     let signer = NoteSigner::external(ana.name().clone(), ana.public().clone(), key);

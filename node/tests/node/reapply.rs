@@ -51,9 +51,11 @@ struct Site {
 }
 
 impl Site {
-    fn new(version: Version) -> Self {
-        let mut world = World::new();
-        world.amend_to(version);
+    fn new() -> Self {
+        Self::of(World::new())
+    }
+
+    fn of(world: World) -> Self {
         let (directory, coordinators) =
             (tempfile::tempdir().expect("directory"), StandIn::default());
         let quorum = Arc::new(coordinators.clone());
@@ -114,7 +116,7 @@ impl Site {
 
 #[tokio::test]
 async fn a_missed_ban_is_applied_once_restored_when_lost_and_ends_at_its_original_expiry() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     site.execute(1, Kind::BanPeer, "peer:x");
     site.after(30).await;
     assert!(site.executed()[0].contains("70000"), "{:?}", site.executed());
@@ -149,9 +151,9 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
             let index = site.world.decide(&ban.proposal, Some(ban.number));
             site.report((2, index), [Effect::Effective; 2]);
         }),
-        ("ineffective", |site| {
+        ("without any effect", |site| {
             let index = site.decide(Kind::BanPeer, "peer:x");
-            site.report((1, index), [Effect::Ineffective; 2]);
+            site.report((1, index), [Effect::None; 2]);
         }),
         ("expired", |site| {
             site.execute(1, Kind::BanPeer, "peer:x");
@@ -173,7 +175,7 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
         }),
     ];
     for (name, course) in courses {
-        let mut site = Site::new(Version::V2);
+        let mut site = Site::new();
         course(&mut site);
         site.after(1).await;
         assert!(site.executed().is_empty(), "a ban that is {name}");
@@ -181,9 +183,9 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
 }
 
 #[tokio::test]
-async fn under_version_3_a_relayed_ban_is_in_force_and_a_failed_one_is_not() {
+async fn a_relayed_ban_is_in_force_and_a_failed_one_is_not() {
     for (answer, count) in [(Answer::Applied, 1), (Answer::Failed, 0)] {
-        let mut site = Site::new(Version::V3);
+        let mut site = Site::new();
         let index = site.decide(Kind::BanPeer, "peer:x");
         for agent in ["n2", "n3"] {
             over_with(&mut site.world, 1, index, agent, (answer, Effect::Ineffective));
@@ -195,7 +197,7 @@ async fn under_version_3_a_relayed_ban_is_in_force_and_a_failed_one_is_not() {
 
 #[tokio::test]
 async fn under_version_1_only_executors_apply_a_ban() {
-    let mut site = Site::new(Version::V1);
+    let mut site = Site::of(World::under(Version::V1));
     site.execute(1, Kind::BanPeer, "peer:x");
     site.after(1).await;
     assert!(site.executed().is_empty());
@@ -203,7 +205,7 @@ async fn under_version_1_only_executors_apply_a_ban() {
 
 #[tokio::test]
 async fn a_ban_is_applied_only_when_the_coordinators_confirm_the_head() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     site.execute(1, Kind::BanPeer, "peer:x");
     let newer = site.world.leaves.len() as u64 + 1;
     site.coordinators.0.lock().await.log_sizes = Some([(1, newer), (2, newer)].into());
@@ -216,7 +218,7 @@ async fn a_ban_is_applied_only_when_the_coordinators_confirm_the_head() {
 
 #[tokio::test]
 async fn a_missed_unban_lifts_the_ban_at_once() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     site.execute(1, Kind::BanPeer, "peer:x");
     site.after(1).await;
     assert!(site.list().exists());
@@ -227,7 +229,7 @@ async fn a_missed_unban_lifts_the_ban_at_once() {
 
 #[tokio::test]
 async fn later_decisions_on_the_target_never_make_a_ban_permanent() {
-    let mut site = Site::new(Version::V2);
+    let mut site = Site::new();
     site.execute(1, Kind::BanPeer, "member:n4");
     site.after(50).await;
     site.execute(2, Kind::UnbanPeer, "member:n4");
@@ -243,7 +245,7 @@ async fn later_decisions_on_the_target_never_make_a_ban_permanent() {
 /// report of harm on that ban. Never regenerate them.
 #[test]
 fn stored_bans_of_format_1_still_load() {
-    let site = Site::new(Version::V2);
+    let site = Site::of(World::under(Version::V2));
     let mut pinned = site.world.trust().pinned().expect("a head");
     for (frozen, header) in [
         (&include_bytes!("../fixtures/bans-v1")[..], "quorate-bans/v1\n"),

@@ -20,10 +20,13 @@ use crate::common::world::{CLUSTER, World, agent_secret, note_signer};
 const CLOSED: &[&str] = &["gate closed"];
 
 /// Returns two equal logs: one that goes on and is lost, and its backup.
-fn branches(version: Version, past: impl Fn(&mut World)) -> (World, World) {
+fn branches(past: impl Fn(&mut World)) -> (World, World) {
+    branches_under(Version::LATEST, past)
+}
+
+fn branches_under(version: Version, past: impl Fn(&mut World)) -> (World, World) {
     let build = || {
-        let mut world = World::new();
-        world.amend_to(version);
+        let mut world = World::under(version);
         past(&mut world);
         world
     };
@@ -65,12 +68,12 @@ fn settle(world: &mut World, agents: &mut [&mut Trust], accounts: Accounts) -> V
 
 #[test]
 fn a_settlement_restores_a_readmission_with_a_long_path_under_each_version() {
-    for version in [Version::V2, Version::V3] {
-        let (mut lost, mut restored) = branches(version, |world| declare(world, "n1"));
+    for version in [Version::V2, Version::LATEST] {
+        let (mut lost, mut restored) = branches_under(version, |world| declare(world, "n1"));
         readmit(&mut lost, &format!("/{}", "a,b;c%".repeat(33)));
         restored.restore(2);
         let mut agent = ahead(&lost, &restored);
-        let absence = (version == Version::V3).then_some("absence:demo/n2");
+        let absence = (version > Version::V2).then_some("absence:demo/n2");
         assert_eq!(open(&agent), Vec::from_iter(["life:demo/n2"].into_iter().chain(absence)));
         assert_eq!(settle(&mut restored, &mut [&mut agent], Accounts::default()), [""; 0]);
         let cluster = CLUSTER.parse().unwrap();
@@ -81,7 +84,7 @@ fn a_settlement_restores_a_readmission_with_a_long_path_under_each_version() {
 
 #[test]
 fn a_settlement_restores_tombstones_disks_and_the_survivor_and_applies_once() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     declare(&mut lost, "n1");
     restored.restore(2);
     let mut agent = ahead(&lost, &restored);
@@ -98,7 +101,7 @@ fn a_settlement_restores_tombstones_disks_and_the_survivor_and_applies_once() {
 
 #[test]
 fn only_an_agent_that_has_verified_a_later_change_reopens_a_settlement() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     let mut behind = lost.trust();
     lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
     let mut first = lost.trust();
@@ -116,7 +119,7 @@ fn only_an_agent_that_has_verified_a_later_change_reopens_a_settlement() {
 
 #[test]
 fn a_new_isolation_outweighs_a_lost_one_but_not_a_lost_promotion() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     lost.carry_out(Kind::Failover, "member:n3", "n1", CLOSED);
     restored.restore(2);
     restored.carry_out(Kind::Restart, "member:n4", "n4", &[]);
@@ -126,7 +129,7 @@ fn a_new_isolation_outweighs_a_lost_one_but_not_a_lost_promotion() {
 
 #[test]
 fn a_failed_readmission_does_not_outweigh_a_lost_one() {
-    let (mut lost, mut restored) = branches(Version::V3, |world| declare(world, "n1"));
+    let (mut lost, mut restored) = branches(|world| declare(world, "n1"));
     readmit(&mut lost, "/new");
     restored.restore(2);
     let params = ["member n2", "host h2", "directory /other"];
@@ -138,7 +141,7 @@ fn a_failed_readmission_does_not_outweigh_a_lost_one() {
 
 #[test]
 fn a_settlement_does_not_tombstone_a_survivor_named_after_the_restore() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     declare(&mut lost, "n1");
     restored.restore(2);
     declare(&mut restored, "n2");
@@ -153,7 +156,7 @@ fn bans_and_unbans_are_settled_until_they_expire() {
     let ban = |world: &mut World, peer| {
         world.carry_out(Kind::BanPeer, peer, "n1", &["ttl-ms 100000"]);
     };
-    let (mut lost, mut restored) = branches(Version::V3, |world| ban(world, "peer:x"));
+    let (mut lost, mut restored) = branches(|world| ban(world, "peer:x"));
     lost.carry_out(Kind::UnbanPeer, "peer:x", "n1", &[]);
     ban(&mut lost, "peer:y");
     restored.restore(2);
@@ -164,7 +167,7 @@ fn bans_and_unbans_are_settled_until_they_expire() {
     restored.now = lost.now;
     settle(&mut restored, &mut [&mut agent], Accounts::default());
     // An agent without memory has the two decisions now.
-    let (_, backup) = branches(Version::V3, |world| ban(world, "peer:x"));
+    let (_, backup) = branches(|world| ban(world, "peer:x"));
     let values = |agent: &Trust| {
         let findings = backup.draft(&[("n1", agent)], ended()).findings;
         findings.into_iter().map(|it| it.difference.remembered).collect::<Vec<_>>()
@@ -175,7 +178,7 @@ fn bans_and_unbans_are_settled_until_they_expire() {
 
 #[test]
 fn an_expired_ban_still_outweighs_a_longer_one_that_was_lost() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     lost.carry_out(Kind::BanPeer, "peer:x", "n1", &["ttl-ms 3000000"]);
     restored.restore(2);
     restored.carry_out(Kind::BanPeer, "peer:x", "n1", &["ttl-ms 100000"]);
@@ -186,7 +189,7 @@ fn an_expired_ban_still_outweighs_a_longer_one_that_was_lost() {
 
 #[test]
 fn an_agent_pinned_to_a_newer_charter_follows_the_restored_log_and_keeps_its_registers() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
     restored.restore(2);
     let Ok(Leaf::Charter(pin)) = Leaf::parse(restored.leaves.last().unwrap()) else { panic!() };
@@ -203,7 +206,7 @@ fn ended() -> Accounts {
 
 #[test]
 fn a_replaced_key_is_settled_from_an_agent_or_from_a_pinned_charter() {
-    let (mut lost, backup) = branches(Version::V3, |_| ());
+    let (mut lost, backup) = branches(|_| ());
     let mut charter = lost.next_charter();
     let name = charter.operator[2].key.name().clone();
     charter.operator[2].key = NoteSigner::new(name, agent_secret("new")).vkey().clone();
@@ -219,7 +222,7 @@ fn a_replaced_key_is_settled_from_an_agent_or_from_a_pinned_charter() {
 
 #[test]
 fn a_false_account_is_listed_beside_the_true_one_and_can_be_overruled() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
     restored.restore(2);
     let mut honest = ahead(&lost, &restored);
@@ -239,7 +242,7 @@ fn a_false_account_is_listed_beside_the_true_one_and_can_be_overruled() {
 
 #[test]
 fn an_incarnation_skips_numbers_only_into_rules_version_3() {
-    let (world, _) = branches(Version::V2, |_| ());
+    let (world, _) = branches_under(Version::V2, |_| ());
     let append = |leaves: [Leaf; 2]| {
         let mut history = world.history.clone();
         leaves.iter().try_for_each(|leaf| history.append(leaf, Signatures::Verify).map(drop))
@@ -253,7 +256,7 @@ fn an_incarnation_skips_numbers_only_into_rules_version_3() {
 
 #[test]
 fn a_new_journal_in_the_same_log_keeps_the_released_layout_once_it_has_caught_up() {
-    let (world, _) = branches(Version::V2, |world| declare(world, "n1"));
+    let (world, _) = branches_under(Version::V2, |world| declare(world, "n1"));
     let former = world.trust().pinned().unwrap();
     let mut agent = Trust::new(Anchor::of(&world.charter)).remembering(&former);
     world.show(&mut agent).unwrap();
@@ -262,7 +265,7 @@ fn a_new_journal_in_the_same_log_keeps_the_released_layout_once_it_has_caught_up
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gate_names_the_settlement_for_a_lost_isolation_and_for_a_lost_readmission() {
-    let (mut lost, mut restored) = branches(Version::V3, |world| declare(world, "n1"));
+    let (mut lost, mut restored) = branches(|world| declare(world, "n1"));
     readmit(&mut lost, "/new");
     lost.carry_out(Kind::IsolateMember, "member:n1", "n2", CLOSED);
     restored.restore(2);
@@ -287,7 +290,7 @@ fn the_frozen_memory_opens_and_is_written_unchanged() {
 
 #[test]
 fn a_settlement_restores_the_disk_identity_of_a_tombstone() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    let (mut lost, mut restored) = branches(|_| ());
     declare(&mut lost, "n1");
     restored.restore(2);
     let mut agent = ahead(&lost, &restored);

@@ -1,7 +1,6 @@
 //! The verifier on a signed log in memory, with the answers that a faulty coordinator could give.
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::charter::Version;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::leaf::{CancelCause, Leaf, Void, VoidCause};
 use quorate_attest::number::LeafIndex;
@@ -98,7 +97,6 @@ fn a_log_without_the_pinned_charter_is_refused() {
 #[test]
 fn a_cancelled_decision_is_reported_as_void() {
     let mut world = World::new();
-    world.amend_to(Version::V2);
     let mut log = pinned(&world);
     let proposal = world.proposal(Kind::Restart, "member:n1", &["n1"], &[]);
     let index = world.decide(&proposal, None);

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::Observe;
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::export::{HEADER, export_leaf};
 use quorate_attest::id::Nonce;
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
@@ -29,7 +29,6 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     // A plan reads the system's clock.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis();
     world.now = LogTime::new(u64::try_from(now).expect("this age")).expect("a time");
-    world.amend_to(Version::V3);
     add_newcomer(&mut world);
     let restart = world.proposal(Kind::Restart, &format!("member:{lost}"), &[lost], &[]);
     world.decide(&restart, None);

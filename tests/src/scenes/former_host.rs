@@ -35,12 +35,6 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     checks.into_iter().flatten().chain(declarations(chance)).collect()
 }
 
-fn world() -> World {
-    let mut world = World::new();
-    world.amend_to(Version::V3);
-    world
-}
-
 fn new_signer(of: &VerifierKey, tag: &str) -> NoteSigner {
     NoteSigner::new(of.name().clone(), agent_secret(tag))
 }
@@ -72,9 +66,8 @@ fn devices(member: &str) -> Option<String> {
         let member = member.parse().expect("a member");
         world.history.is_present_host(&cluster, &member, key.map(VerifierKey::id))
     };
-    for version in [Version::V2, Version::V3] {
-        let mut world = World::new();
-        world.amend_to(version);
+    for version in [Version::V2, Version::LATEST] {
+        let mut world = World::under(version);
         let mut is_kept = counts(&world, member, None) && counts(&world, member, Some(&old));
         amend(&mut world, |charter| {
             let line = charter.agent(old.name()).cloned().expect("an agent");
@@ -136,11 +129,11 @@ impl Host {
 
 /// A log has the pinned origin and a later epoch, but another charter in the pinned one.
 fn foreign_log() -> Option<String> {
-    let (mut own, mut other) = (world(), world());
+    let (mut own, mut other) = (World::new(), World::new());
     replace(&mut own, "n1");
     let pin = Signed::new(own.history.charter().clone(), Vec::new());
     let agent = || Trust::new(Anchor::of(&pin)).pinning(&pin.statement);
-    let mut restored = world();
+    let mut restored = World::new();
     restored.restore(2);
     restored.show(&mut agent()).expect("the pinned charter's operators signed the restore");
     other.amend();
@@ -151,7 +144,7 @@ fn foreign_log() -> Option<String> {
 
 /// A primary is isolated, replaced and unisolated. Later the log is restored to before all that.
 fn old_disk(member: &str) -> Option<String> {
-    let (mut lost, mut restored, host) = (world(), world(), Host::of(member));
+    let (mut lost, mut restored, host) = (World::new(), World::new(), Host::of(member));
     let target = format!("member:{member}");
     lost.carry_out(Kind::IsolateMember, &target, "n1", &["gate closed"]);
     lost.carry_out(Kind::UnisolateMember, &target, "n1", &[]);
@@ -164,7 +157,7 @@ fn old_disk(member: &str) -> Option<String> {
 
 /// The charter has a host's next key but one, and its agent still has the first. Then it is revoked.
 fn rotation(member: &str) -> Option<String> {
-    let (mut world, host, key) = (world(), Host::of(member), key_of(member));
+    let (mut world, host, key) = (World::new(), Host::of(member), key_of(member));
     for tag in ["second", "third"] {
         amend(&mut world, |charter| charter.rotate_agent(new_signer(&key, tag).vkey()));
     }
@@ -181,7 +174,7 @@ fn rotation(member: &str) -> Option<String> {
 
 /// A replaced agent is asked for the confirmation of the host that now has its name.
 fn confirmation(member: &str) -> Option<String> {
-    let (mut world, host) = (world(), Host::of(member));
+    let (mut world, host) = (World::new(), Host::of(member));
     replace(&mut world, member);
     amend(&mut world, |it| it.set_host(3, &host.config.cluster, &host.config.member));
     let wait = Wait::new(host.config.name.clone(), world.history.charter(), &host.config.data_dir);
@@ -196,11 +189,11 @@ fn asked_once(member: &str) -> Option<String> {
     let (cluster, closed) = (CLUSTER.parse().expect("a cluster"), "gate closed");
     let is_asked = |world: &World| world.history.former_hosts(&cluster).next().is_some();
     let target = format!("member:{member}");
-    let mut isolated = world();
+    let mut isolated = World::new();
     isolated.carry_out(Kind::IsolateMember, &target, "n1", &[closed]);
     replace(&mut isolated, member);
     assert!(!is_asked(&isolated), "an isolated member is stopped on its host");
-    let mut world = world();
+    let mut world = World::new();
     replace(&mut world, member);
     let former = format!("former {member}/{} attest:off", key_of(member).id());
     for effect in [Effect::None, Effect::Effective] {

@@ -1,10 +1,9 @@
 //! A survivor skips its wait whenever its agent allows it, and then the host of n2 tries to start its
-//! member (*one-writer*). Under rules version 3. The power device is a FAKE.
+//! member (*one-writer*). The power device is a FAKE.
 
 use std::time::Duration;
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
-use quorate_attest::charter::Version;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
@@ -96,7 +95,7 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
     let (old, anchor) = (Log::of(&world), Anchor::of(&world.charter));
     let (mut survivor, mut dead) = (Trust::new(anchor.clone()), Trust::new(anchor.clone()));
     (1..=3).for_each(|source| old.show(&mut dead, source, &world));
-    world.amend_to(Version::V3);
+    world.amend();
     let amended = Log::of(&world);
     (1..=3).for_each(|source| amended.show(&mut survivor, source, &world));
     world.advance(case.since_amendment);

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::JournalInstance;
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::Span;
@@ -26,7 +25,6 @@ use crate::seed::Seed;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut world = World::new();
-    world.amend_to(Version::V3);
     let index = world.declare_dead("n1");
     let mut broken = Vec::new();
     if may_abandon(&mut world) {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::KeyName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
@@ -29,16 +28,9 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     broken
 }
 
-/// Returns the log of the backup. Every call gives the same one.
-pub(super) fn backup() -> World {
-    let mut world = World::new();
-    world.amend_to(Version::V3);
-    world
-}
-
 /// The primary was off during its failover, so only the executor's agent knows of it.
 fn lost_failover(primary: &str, has_new_journal: bool) -> Vec<String> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     lost.carry_out(Kind::Failover, &format!("member:{primary}"), "n1", CLOSED);
     restored.restore(2);
     let mut executor = lost.trust();
@@ -61,7 +53,7 @@ fn lost_failover(primary: &str, has_new_journal: bool) -> Vec<String> {
 
 /// A settlement is to lift an isolation, but the member is replaced before it is submitted.
 fn overtaken_settlement(primary: &str) -> Option<String> {
-    let (mut worlds, target) = ([backup(), backup()], format!("member:{primary}"));
+    let (mut worlds, target) = ([World::new(), World::new()], format!("member:{primary}"));
     for world in &mut worlds {
         world.carry_out(Kind::IsolateMember, &target, "n1", CLOSED);
     }
@@ -77,7 +69,7 @@ fn overtaken_settlement(primary: &str) -> Option<String> {
 
 /// The keys of two operators are replaced after the backup, and then sign its restore.
 fn revoked_operators() -> Option<String> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     let mut charter = lost.next_charter();
     let mut signers = Vec::from(["ana", "ben", "chen"].map(|id| note_signer("operator", id)));
     for (line, id) in charter.operator.iter_mut().zip(["new-ana", "new-ben"]) {
@@ -93,7 +85,7 @@ fn revoked_operators() -> Option<String> {
 
 /// The backup is from before a recovery that the operators know of.
 fn lost_incarnation() -> Option<String> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     lost.restore(2);
     let before = lost.carry_out(Kind::IsolateMember, "member:n2", "n1", CLOSED);
     let number = restored.origin().incarnation_above([before.incarnation]).expect("a number");

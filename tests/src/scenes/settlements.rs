@@ -16,7 +16,7 @@ use quorate_node::trust::{Accounts, Trust};
 use quorate_node::vote::Guard;
 use quorate_world::{CLUSTER, World, note_signer};
 
-use super::restored::{CLOSED, backup};
+use super::restored::CLOSED;
 use crate::seed::Seed;
 
 pub(super) fn play(_: Seed) -> Vec<String> {
@@ -84,7 +84,7 @@ fn ledger(world: &World) -> Ledger {
 
 /// An isolation is imposed and lifted after the backup. A silent agent saw only the first change.
 fn lost_lift() -> Option<&'static str> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
     let silent = lost.trust();
     lost.carry_out(Kind::UnisolateMember, "member:n3", "n3", &[]);
@@ -94,7 +94,7 @@ fn lost_lift() -> Option<&'static str> {
 
 /// A new declaration gets the number of a settled one. A silent agent knows of a lost readmission.
 fn repeated_tombstone() -> Option<&'static str> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     declare_n1(&mut lost);
     restore(&mut restored, &lost.trust());
     lost.carry_out(Kind::Readmit, "member:n2", "n2", &["member n2", "host h2", "directory /new"]);
@@ -106,7 +106,7 @@ fn repeated_tombstone() -> Option<&'static str> {
 
 /// A declaration is lost. A second choice needs to know whose disk each tombstone covers.
 fn lost_absence() -> Option<&'static str> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     declare_n1(&mut lost);
     restore(&mut restored, &lost.trust());
     (restored.history.registers(&cluster()) != lost.history.registers(&cluster()))
@@ -116,7 +116,7 @@ fn lost_absence() -> Option<&'static str> {
 /// The new log reaches the number of a lost declaration. Readings take their numbers from the history,
 /// and one below the survivor's is left out of the loss.
 fn lost_number() -> Option<&'static str> {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     declare_n1(&mut lost);
     restore(&mut restored, &lost.trust());
     let stopped_at = restored.history.newest_decision(&cluster());
@@ -137,7 +137,8 @@ fn begin_join(mut world: World, member: &str) -> World {
 
 /// The backup ends within the join of a new host, and that action is given up before the settlement.
 fn abandoned_join() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|world| begin_join(world, "n2"));
+    let [mut lost, mut restored] =
+        [World::new(), World::new()].map(|world| begin_join(world, "n2"));
     let behind = lost.trust();
     lost.finish("n2", Effect::Effective);
     restored.restore(2);
@@ -151,7 +152,7 @@ fn abandoned_join() -> Option<&'static str> {
 
 /// The abandoned join is that of the last dead member, which ends the declaration.
 fn abandoned_last_join() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+    let [mut lost, mut restored] = [World::new(), World::new()].map(|mut world| {
         declare_n1(&mut world);
         for member in ["n2", "n3"] {
             world = begin_join(world, member);
@@ -169,7 +170,8 @@ fn abandoned_last_join() -> Option<&'static str> {
 
 /// The backup ends within a join, whose report arrives again. The member was declared dead after it.
 fn late_join_report() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|world| begin_join(world, "n2"));
+    let [mut lost, mut restored] =
+        [World::new(), World::new()].map(|world| begin_join(world, "n2"));
     lost.finish("n2", Effect::Effective);
     declare_n1(&mut lost);
     restored.restore(2);
@@ -181,7 +183,7 @@ fn late_join_report() -> Option<&'static str> {
 
 /// The backup ends within a declaration, whose report arrives late. The lost log chose again.
 fn late_declaration_report() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+    let [mut lost, mut restored] = [World::new(), World::new()].map(|mut world| {
         world.declare_dead("n1");
         world
     });
@@ -198,7 +200,7 @@ fn late_declaration_report() -> Option<&'static str> {
 
 /// Restores twice a backup that ends within a declaration. Its report reaches only the first restore.
 fn two_restores() -> [World; 2] {
-    let [mut first, mut second] = [backup(), backup()].map(|mut world| {
+    let [mut first, mut second] = [World::new(), World::new()].map(|mut world| {
         world.declare_dead("n1");
         world
     });
@@ -229,7 +231,7 @@ fn twice_restored_declaration() -> Option<&'static str> {
 
 /// The backup has an isolation whose end is lost.
 fn lifted_isolation() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+    let [mut lost, mut restored] = [World::new(), World::new()].map(|mut world| {
         world.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
         world
     });
@@ -241,7 +243,7 @@ fn lifted_isolation() -> Option<&'static str> {
 
 /// The backup has enrolled a journal, which the lost leaves may have replaced.
 fn lost_enrolment() -> Option<&'static str> {
-    let (mut world, agent) = (backup(), note_signer("agent", "n1").vkey().name().clone());
+    let (mut world, agent) = (World::new(), note_signer("agent", "n1").vkey().name().clone());
     let subject = format!("{agent}+{}", JournalInstance::from_bytes([1; 16]));
     let act = Act {
         origin: world.origin(),
@@ -261,7 +263,7 @@ fn lost_enrolment() -> Option<&'static str> {
 
 /// Restores a backup that lacks n2's move to a new directory. Returns it with the pending settlement.
 fn lost_readmission() -> (World, Settlement) {
-    let (mut lost, mut restored) = (backup(), backup());
+    let (mut lost, mut restored) = (World::new(), World::new());
     declare_n1(&mut lost);
     lost.carry_out(Kind::Readmit, "member:n2", "n2", &["member n2", "host h2", "directory /new"]);
     restored.restore(2);

@@ -70,27 +70,32 @@ pub struct World {
 }
 
 impl World {
-    /// Returns a deployment of three coordinators.
+    /// Returns a deployment of three coordinators, under the newest rules.
     #[expect(clippy::new_without_default, reason = "it is a fixture, not a value")]
     pub fn new() -> Self {
         Self::following(&[])
     }
 
+    /// A deployment that was founded under `version`, for tests of what old leaves mean.
+    pub fn under(version: Version) -> Self {
+        Self::of(&["1", "2", "3"], "faults 0\nthreshold 2", &[], version)
+    }
+
     /// A deployment whose charter pins these playbooks.
     pub fn following(playbooks: &[&Playbook]) -> Self {
-        Self::of(&["1", "2", "3"], "faults 0\nthreshold 2", playbooks)
+        Self::of(&["1", "2", "3"], "faults 0\nthreshold 2", playbooks, Version::LATEST)
     }
 
     /// A deployment of four coordinators, one of which may be Byzantine.
     pub fn tolerating_one_fault() -> Self {
-        Self::of(&["1", "2", "3", "4"], "faults 1\nthreshold 3", &[])
+        Self::of(&["1", "2", "3", "4"], "faults 1\nthreshold 3", &[], Version::LATEST)
     }
 
-    fn of(coordinators: &[&str], faults: &str, playbooks: &[&Playbook]) -> Self {
+    fn of(coordinators: &[&str], faults: &str, playbooks: &[&Playbook], version: Version) -> Self {
         let signer =
             |id| CosignSigner::new(key_name("coordinator", id), secret(&format!("c/{id}")));
         let coordinators: Vec<_> = coordinators.iter().map(|id| signer(id)).collect();
-        let charter = charter(&coordinators, faults, playbooks);
+        let charter = charter(&coordinators, faults, playbooks, version);
         let leaf = Leaf::Charter(charter.clone());
         let (history, _) = History::found(&leaf, Signatures::Verify).expect("a founding charter");
         let mut hashes = MemoryHashes::new();
@@ -313,9 +318,7 @@ impl World {
     /// Puts the next charter in force, unchanged but for its rules version.
     pub fn amend_to(&mut self, version: Version) {
         let mut next = self.next_charter();
-        if version > Version::V1 {
-            next.set_version(version);
-        }
+        next.set_version(version);
         self.enact(next, &["ana", "ben"].map(|id| note_signer("operator", id)));
     }
 
@@ -374,6 +377,7 @@ fn charter(
     coordinators: &[CosignSigner],
     faults: &str,
     playbooks: &[&Playbook],
+    version: Version,
 ) -> Signed<Charter> {
     let mut text = format!(
         "quorate-charter/v1\norigin {NETWORK}/1-0f0e0d0c0b0a09080706050403020100\nepoch 1\n\
@@ -405,7 +409,11 @@ fn charter(
     for playbook in playbooks {
         text.push_str(&format!("playbook {}\n", playbook.pinned_by()));
     }
-    let charter = Charter::parse(&text).expect("a charter");
+    let mut charter = Charter::parse(&text).expect("a charter");
+    // Version 1 had no line for it.
+    if version > Version::V1 {
+        charter.set_version(version);
+    }
     let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
     Signed::new(charter, lines)
 }

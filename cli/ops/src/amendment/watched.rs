@@ -50,7 +50,7 @@ pub(super) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::charter::{AgentLine, Version};
+    use quorate_attest::charter::AgentLine;
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -95,7 +95,6 @@ mod tests {
             ("arm", "revoke remove", false),
         ] {
             let mut old = world.history.charter().clone();
-            old.set_version(Version::V4);
             let agent = old.agent.iter().find(|it| it.member.as_str() == "n2").unwrap().clone();
             before.split(' ').for_each(|step| apply(&mut old, step, &agent));
             let mut new = old.clone();

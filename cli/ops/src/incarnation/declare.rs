@@ -194,7 +194,6 @@ fn abandon(
 #[cfg(test)]
 mod tests {
     use quorate_attest::agent_statement::Effect;
-    use quorate_attest::charter::Version;
     use quorate_attest::leaf::{CanonicalLeaf, Leaf};
     use quorate_attest::number::Incarnation;
     use quorate_attest::reading::{Reading, ReadingNote, Source};
@@ -241,7 +240,6 @@ mod tests {
     #[test]
     fn a_plan_counts_the_data_that_an_earlier_vote_gave_up_as_its_preflight_will() {
         let mut world = World::new();
-        world.amend_to(Version::V3);
         world.declare_dead("n1");
         world.finish("n1", Effect::Effective);
         // The declaration gave up what n3 held beyond n1. Now n1 is lost, and n2 is the second choice.

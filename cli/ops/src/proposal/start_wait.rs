@@ -86,8 +86,7 @@ mod tests {
     use super::*;
 
     fn said(version: Version, hows: [&str; 2]) -> String {
-        let mut world = World::new();
-        world.amend_to(version);
+        let mut world = World::under(version);
         let digest = Digest::of(b"off").to_string();
         let [n2, n3] = hows.map(|how| how.replace('#', &digest));
         let (n2, n3) = (format!("dead n2 {n2}"), format!("dead n3 {n3}"));
@@ -100,15 +99,20 @@ mod tests {
     fn the_wait_is_explained_by_the_weakest_evidence() {
         let (stays, off) = ("attest:stays-off", "attest:powered-off");
         for (version, hows, start, cause) in [
-            (Version::V3, ["stop:#", "stop:#"], "no wait, because", "signed stop"),
-            (Version::V3, ["stop:#", stays], "no wait, because", "stay off: n3"),
+            (Version::LATEST, ["stop:#", "stop:#"], "no wait, because", "signed stop"),
+            (Version::LATEST, ["stop:#", stays], "no wait, because", "stay off: n3"),
             (
-                Version::V3,
+                Version::LATEST,
                 ["proof:#", stays],
                 "no wait, because",
                 "n3, and these hosts are fenced: n2",
             ),
-            (Version::V3, [stays, off], "waits ", "nothing shows that these hosts stay off: n3"),
+            (
+                Version::LATEST,
+                [stays, off],
+                "waits ",
+                "nothing shows that these hosts stay off: n3",
+            ),
             (Version::V2, [stays, stays], "waits ", "only rules version 3"),
         ] {
             let said = said(version, hows);

@@ -285,7 +285,6 @@ pub(super) fn attest_instead(member: &MemberId, why: &str) -> String {
 mod tests {
     use std::path::Path;
 
-    use quorate_attest::charter::Version;
     use quorate_attest::key::NoteSigner;
     use quorate_world::{CLUSTER, World, agent_secret, note_signer};
     use tokio::sync::watch;
@@ -297,7 +296,6 @@ mod tests {
     /// Returns the log after n2 has got a new host, and the id of that host's key.
     fn replaced() -> (View, String) {
         let mut world = World::new();
-        world.amend_to(Version::V3);
         let mut charter = world.next_charter();
         let line = charter.agent.iter_mut().find(|it| it.member.as_str() == "n2").unwrap();
         line.key = NoteSigner::new(line.key.name().clone(), agent_secret("new")).vkey().clone();

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect, Report};
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
@@ -56,12 +55,10 @@ impl DecidedAction {
         Self::decided(behaviour, World::new(), (kind, target, executors), params)
     }
 
-    /// A ban of n4 under rules version 3, which the agents of n1 and n2 execute.
+    /// A ban of n4, which the agents of n1 and n2 execute.
     pub(crate) fn ban_of_n4() -> Self {
-        let mut world = World::new();
-        world.amend_to(Version::V3);
         let ban = (Kind::BanPeer, "member:n4", &["n1", "n2"][..]);
-        Self::decided(Behaviour::Works, world, ban, &["ttl-ms 600000"])
+        Self::decided(Behaviour::Works, World::new(), ban, &["ttl-ms 600000"])
     }
 
     /// The same restart, where coordinator 1 may lie.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -29,12 +28,6 @@ struct Site {
     watch: Watch,
     chain: Arc<FakeChain>,
     _directory: TempDir,
-}
-
-fn world() -> World {
-    let mut world = World::new();
-    world.amend_to(Version::V3);
-    world
 }
 
 fn double_vote(signer: ValidatorName, height: u64) -> Conflict {
@@ -73,7 +66,7 @@ impl Site {
 
 #[tokio::test]
 async fn the_observation_has_the_voting_power_and_the_peer_minimum() {
-    let site = Site::new(&world(), Automation::Off);
+    let site = Site::new(&World::new(), Automation::Off);
     let facts = site.watch.until("the chain's facts", |told| {
         let facts = told.observations.last()?.statement.fact.iter().map(ToString::to_string);
         let facts: Vec<String> = facts.collect();
@@ -95,7 +88,7 @@ async fn the_observation_has_the_voting_power_and_the_peer_minimum() {
 
 #[tokio::test]
 async fn only_another_members_first_valid_double_vote_is_submitted() {
-    let site = Site::new(&world(), Automation::Restart);
+    let site = Site::new(&World::new(), Automation::Restart);
     site.chain.conflicts.send_replace(vec![
         double_vote(member("n1"), 7),
         Conflict { evidence: None, ..double_vote(member("n2"), 7) },
@@ -111,7 +104,7 @@ async fn only_another_members_first_valid_double_vote_is_submitted() {
 
 #[tokio::test]
 async fn nothing_is_submitted_while_automation_is_off() {
-    let site = Site::new(&world(), Automation::Off);
+    let site = Site::new(&World::new(), Automation::Off);
     site.chain.conflicts.send_replace(vec![double_vote(member("n4"), 7)]);
     assert!(site.submitted(0).await.is_empty());
     site.watch.end().await;
@@ -119,7 +112,7 @@ async fn nothing_is_submitted_while_automation_is_off() {
 
 #[tokio::test]
 async fn an_open_ban_holds_a_submission_back_unless_its_evidence_is_refused() {
-    let mut world = world();
+    let mut world = World::new();
     let mut open = |target: &str, evidence: &[u8]| {
         let ban = world.proposal(Kind::BanPeer, target, &["n1", "n2"], &["ttl-ms 1000"]);
         let proposal = Proposal { evidence: vec![Digest::of(evidence)], ..ban };
@@ -142,7 +135,7 @@ async fn an_open_ban_holds_a_submission_back_unless_its_evidence_is_refused() {
 
 #[tokio::test]
 async fn a_ban_answers_the_conflicts_before_its_end() {
-    let mut world = world();
+    let mut world = World::new();
     for target in ["member:n3", "member:n4"] {
         world.carry_out(Kind::BanPeer, target, "n2", &["ttl-ms 600000"]);
     }

@@ -1,6 +1,5 @@
 //! One offence bans once. Each question goes to a new monitor, so only the file remembers.
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
@@ -27,10 +26,7 @@ impl Observer {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         script(directory.path(), "hook", r#"echo '{"proven": true, "offence": "height/7"}'"#);
-        let mut world = World::new();
-        // Only version 2 publishes abstentions.
-        world.amend_to(Version::V2);
-        Self { world, directory }
+        Self { world: World::new(), directory }
     }
 
     fn ban(&mut self, target: &str, evidence: &str) -> Proposal {

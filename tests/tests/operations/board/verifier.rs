@@ -77,7 +77,8 @@ fn the_saved_verifier_agrees_with_the_program() {
     browser.wait("'ready' in document.body.dataset");
 
     stored_logs(&mut browser);
-    std::fs::write(path("world.leaf"), World::new().charter.to_bytes()).expect("a file");
+    std::fs::write(path("world.leaf"), World::under(Version::V1).charter.to_bytes())
+        .expect("a file");
     pin(&mut browser, &path("world.leaf"));
     damaged_logs(&mut browser);
     for (version, domain) in [
@@ -88,8 +89,8 @@ fn the_saved_verifier_agrees_with_the_program() {
         (Version::V1, "a"),
         (Version::V2, "a"),
     ] {
-        let text =
-            World::new().charter.statement.text() + &format!("playbook s1 {}\n", Digest::of(b""));
+        let text = World::under(Version::V1).charter.statement.text()
+            + &format!("playbook s1 {}\n", Digest::of(b""));
         let text =
             text.replace("n1 -", &format!("n1 {domain}")).replace("n2 -", &format!("n2 {domain}"));
         let mut charter = Charter::parse(&text).expect("a charter");
@@ -110,8 +111,8 @@ fn the_saved_verifier_agrees_with_the_program() {
 
 /// Returns a charter in which chen may only vote, and one with four parties.
 fn charters_with_rights() -> [Charter; 2] {
-    let text =
-        World::new().charter.statement.text() + &format!("playbook s1 {}\n", Digest::of(b""));
+    let text = World::under(Version::V1).charter.statement.text()
+        + &format!("playbook s1 {}\n", Digest::of(b""));
     let mut limited = Charter::parse(&text).expect("a charter");
     limited.set_version(Version::V4);
     let mut parties = limited.clone();
@@ -183,7 +184,7 @@ fn stored_logs(browser: &mut Browser) {
 }
 
 fn damaged_logs(browser: &mut Browser) {
-    let mut world = World::new();
+    let mut world = World::under(Version::V1);
     let halt = world.proposal(Kind::Halt, "service:s", &["n1"], &[]);
     world.end_undecided(&halt);
     world.amend_to(Version::V2);

@@ -43,13 +43,7 @@ use crate::advice::read;
 use crate::advice::start::{Choices, Plan};
 
 /// The log of a scene that adds no leaf. Signing one for each scene would take most of the tests' time.
-static FOUNDED: LazyLock<History> = LazyLock::new(|| found().history);
-
-fn found() -> World {
-    let mut world = World::new();
-    world.amend_to(Version::V3);
-    world
-}
+static FOUNDED: LazyLock<History> = LazyLock::new(|| World::new().history);
 
 /// One cluster, and the operator who looks at it.
 pub(super) struct Scene {
@@ -159,7 +153,7 @@ impl Scene {
     }
 
     fn log_effective(&mut self, survivor: &str, decide: impl FnOnce(&mut World) -> LeafIndex) {
-        let world = self.world.get_or_insert_with(found);
+        let world = self.world.get_or_insert_with(World::new);
         self.declared = decide(world);
         declare(&mut self.answers, "effective", &[&format!("by={survivor}")]);
         let listed = &mut self.answers.declarations[0];
@@ -169,7 +163,7 @@ impl Scene {
     }
 
     fn log_new_host(&mut self, member: &str) {
-        let world = self.world.get_or_insert_with(found);
+        let world = self.world.get_or_insert_with(World::new);
         let mut next = world.next_charter();
         let line = next.agent.iter_mut().find(|line| line.member.as_str() == member).unwrap();
         line.key = NoteSigner::new(line.key.name().clone(), agent_secret("new")).vkey().clone();
