@@ -356,7 +356,7 @@ impl Config {
             file: path.to_owned(),
         };
         let names = (&config.cluster, &config.member);
-        if let Some(shell) = systems::file::probe(&config.adapter, names, base) {
+        if let Some(shell) = systems::system_file::probe(&config.adapter, names, base) {
             let ProbeConfig { own, peers, .. } = &mut config.probe;
             let own = own.iter_mut().map(|probe| (&config.member, probe));
             for (member, probe) in own.chain(peers.iter_mut().map(|(member, it)| (&*member, it))) {

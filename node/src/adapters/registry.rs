@@ -76,7 +76,7 @@ pub fn unknown_adapter(name: &str) -> Option<String> {
     let is_known = name == super::carriers::BUILT_IN
         || systems::profile(name).is_some()
         || all().any(|(known, ..)| known == name);
-    let file = if systems::file::SystemFile::is_shipped(name) { name } else { "FILE" };
+    let file = if systems::system_file::SystemFile::is_shipped(name) { name } else { "FILE" };
     (!is_known).then(|| {
         format!(
             "there is no adapter {name}, so the agents can restart members but not recover the cluster; \

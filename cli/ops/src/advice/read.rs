@@ -118,9 +118,9 @@ pub fn system(adapter: &str) -> System {
     let mut system = System::default();
     system.rejoins = declaration.is_some();
     system.reseats = declaration.is_some_and(|it| it.reseats());
-    system.keeps_old_data = adapter == systems::file::NAME;
-    system.reads_on_request = adapter == systems::file::NAME;
-    system.relists = adapter == systems::file::NAME;
+    system.keeps_old_data = adapter == systems::system_file::NAME;
+    system.reads_on_request = adapter == systems::system_file::NAME;
+    system.relists = adapter == systems::system_file::NAME;
     system.fails_over =
         profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over());
     system.is_chain = profile.is_some_and(|profile| profile.is_chain);

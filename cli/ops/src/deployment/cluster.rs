@@ -94,7 +94,7 @@ impl ClusterOptions {
     /// Validates the options, and returns the members.
     pub fn members(&self, coordinators: &[Addresses]) -> Result<Vec<Member>, Failure> {
         self.flags.names().try_for_each(|flag| self.check_accepted(flag))?;
-        if self.adapter.as_str() == systems::file::NAME && self.system_file.is_none() {
+        if self.adapter.as_str() == systems::system_file::NAME && self.system_file.is_none() {
             return Err(Failure::usage(format!("--adapter {} needs a system file", self.adapter))
                 .help("give --system FILE instead"));
         }
@@ -163,7 +163,7 @@ impl ClusterOptions {
     fn check_accepted(&self, flag: &str) -> Result<(), Failure> {
         let accepts = |profile: &&Profile| profile.flags.contains(&flag);
         let others =
-            any_of(systems::profiles().filter(|it| accepts(it) && it.name != systems::file::NAME));
+            any_of(systems::profiles().filter(|it| accepts(it) && it.name != systems::system_file::NAME));
         if others.is_empty() || self.profile().as_ref().is_some_and(accepts) {
             return Ok(());
         }

@@ -49,7 +49,7 @@ impl Rehearsal<'_> {
 
     /// Checks a right that a drill cannot try, because it runs outside the unit's system call filter.
     pub(super) fn netlink(&self) -> Option<HostCheck> {
-        if self.system.as_str() != systems::file::NAME {
+        if self.system.as_str() != systems::system_file::NAME {
             return None;
         }
         let why = socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)

@@ -158,13 +158,13 @@ impl TlsMaterial {
     }
 
     /// Returns whether the charter that this material follows rules out its own certificate.
-    pub(crate) fn is_unpinned(&self) -> bool {
+    pub fn is_unpinned(&self) -> bool {
         let (Ok(mut check), chain) = (self.peer_check(), self.chain_in_use()) else { return false };
         check.check(&chain).is_err()
     }
 
     /// Returns the certificate chain that the next handshake presents.
-    pub(crate) fn chain_in_use(&self) -> Vec<CertificateDer<'static>> {
+    pub fn chain_in_use(&self) -> Vec<CertificateDer<'static>> {
         let renewed = self.renewed.read().unwrap_or_else(PoisonError::into_inner);
         renewed.as_ref().map_or(&self.chain, |newest| &newest.key.cert).clone()
     }
