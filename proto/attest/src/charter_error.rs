@@ -33,6 +33,9 @@ pub enum CharterError {
              faults need {needed}"
     )]
     Threshold { coordinators: u32, faults: u32, written: u32, needed: u32 },
+    /// A line about parties or rights that would have no effect, or something without an owner.
+    #[error("invalid value {found:?} of {key:?}: {why}")]
+    Parties { key: &'static str, found: String, why: &'static str },
     #[error("{what} must be above 0")]
     ZeroSpan { what: &'static str },
     #[error("the key of {name} has type {found:?}, but its line requires {expected:?}")]

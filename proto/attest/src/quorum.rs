@@ -15,7 +15,6 @@ use crate::declaration::Declaration;
 use crate::id::MemberId;
 use crate::mutant;
 use crate::proposal::Proposal;
-use crate::remediation::Kind;
 use crate::start::StartKind;
 
 /// Returns n − k + 1 + f, the number of refusals that void a decision. Even if f coordinators both
@@ -45,7 +44,13 @@ impl Electorate {
     ) -> Option<Self> {
         let mut out = silenced.tombstoned.clone();
         out.retain(|_| !mutant::is("the-dead-vote"));
-        let mut targets: BTreeSet<MemberId> = proposal.target_member().into_iter().collect();
+        // The threshold must not depend on how the target is spelled.
+        let target = if charter.is_v5() && !mutant::is("spelling-changes-the-threshold") {
+            charter.member_named(&proposal.cluster, &proposal.target)
+        } else {
+            proposal.target_member()
+        };
+        let mut targets: BTreeSet<MemberId> = target.into_iter().collect();
         // Only a declaration removes voices, because only its members' silence is checked.
         if Declaration::declares(proposal) {
             let listed = |set| {
@@ -60,11 +65,13 @@ impl Electorate {
         if start == Some(StartKind::First) {
             (out, targets) = (BTreeSet::new(), BTreeSet::new());
         }
+        // The members that a start stops come back with their data, so their agents measure it too.
+        if start.is_some() && charter.is_v5() {
+            targets.clear();
+        }
         let mut electorate =
             Self::of_targets(charter, &proposal.cluster, proposal.kind, &targets, &out)?;
-        if start.is_some() || proposal.is_planned_restart() || proposal.kind == Kind::Readmit {
-            electorate.policy = charter.policy_of(proposal)?;
-        }
+        electorate.policy = charter.policy_of(proposal)?;
         electorate.mark_owner(charter, proposal);
         Some(electorate)
     }

@@ -37,9 +37,8 @@ impl Count {
     /// Counts the electorate's votes on `open`.
     pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
         let equivocators = ledger.history().equivocators(&open.id());
-        let (kind, votes) = (open.proposal().kind, open.votes().said());
-        let (tally, may_vote) =
-            electorate.roll_call_under(ledger.charter(), kind, votes, &equivocators);
+        let votes = open.votes().said();
+        let (tally, may_vote) = electorate.roll_call(votes, &equivocators);
         Self { may_vote, tally }
     }
 

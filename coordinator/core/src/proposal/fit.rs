@@ -37,7 +37,7 @@ fn line_bytes(name: &KeyName) -> usize {
 pub(crate) fn check(charter: &Charter, proposal: &Proposal) -> Result<(), Rejection> {
     let version = charter.version();
     let remedy = if version.limits() != Version::LATEST.limits() {
-        "raise the version with `quorate charter next --upgrade`"
+        "raise the version with `quorate upgrade`"
     } else {
         "shorten the reason, the attestations or the other parameters"
     };
@@ -65,7 +65,7 @@ fn winning_bytes(electorate: &Electorate) -> usize {
     };
     let mut voices: Vec<usize> = electorate.observers.values().map(majority).collect();
     voices.sort_unstable();
-    let observers: usize = voices.into_iter().rev().take(electorate.need as usize).sum();
+    let observers: usize = voices.into_iter().rev().take(electorate.voices_to_win() as usize).sum();
     observers + electorate.operators.iter().map(line_bytes).sum::<usize>()
 }
 
@@ -75,10 +75,9 @@ pub(crate) fn approvals(ledger: &Ledger, open: &OpenProposal) -> Votes {
     let is_first = StartKind::of(ledger.charter(), open.proposal()) == Some(StartKind::First);
     let mut excess = if is_first { 0 } else { excess(ledger, open, 0) };
     let Some(electorate) = open.electorate(ledger) else { return open.note(Verdict::Approve) };
-    let (kind, nobody) = (open.proposal().kind, BTreeSet::new());
+    let nobody = BTreeSet::new();
     note_within(open, Verdict::Approve, &mut excess, |dropped, kept| {
-        !electorate.operators.contains(dropped)
-            && electorate.tally_under(ledger.charter(), kind, kept, &nobody, &nobody).is_won()
+        !electorate.operators.contains(dropped) && electorate.tally(kept, &nobody, &nobody).is_won()
     })
 }
 
@@ -93,10 +92,9 @@ pub(crate) fn void_notes(
     let approve = note_within(open, Verdict::Approve, &mut excess, |_, _| true);
     let is_lost = |rejecters: &BTreeSet<KeyName>| {
         let equivocators = ledger.history().equivocators(&open.id());
-        let (kind, nobody) = (open.proposal().kind, BTreeSet::new());
-        open.electorate(ledger).is_some_and(|it| {
-            it.tally_under(ledger.charter(), kind, &nobody, rejecters, &equivocators).is_lost()
-        })
+        let nobody = BTreeSet::new();
+        open.electorate(ledger)
+            .is_some_and(|it| it.tally(&nobody, rejecters, &equivocators).is_lost())
     };
     let reject = note_within(open, Verdict::Reject, &mut excess, |_, kept| {
         cause != VoidCause::Rejected || is_lost(kept)

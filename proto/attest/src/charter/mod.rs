@@ -49,6 +49,7 @@ pub use version::VERSION_RULE;
 use crate::id::{CharterId, ClusterId, KeyName, MemberId, Origin, RuleName};
 use crate::key::VerifierKey;
 use crate::log_time::Span;
+use crate::mutant;
 use crate::note::{KeyRing, SignatureLine};
 use crate::number::Epoch;
 use crate::operator_statement::Scope;
@@ -221,7 +222,8 @@ impl Charter {
 
     /// Returns the policy of a class: the cluster's own line, else the line for `*`.
     ///
-    /// [`Class::Abandon`] is fixed: two operators, and the start window of the class `cluster`.
+    /// [`Class::Abandon`] is fixed: two operators, and the start window of the class `cluster`. From rules
+    /// version 5, an irreversible decision needs more than half of the operators with full rights.
     pub fn policy(&self, cluster: &ClusterId, class: Class) -> Option<ClassPolicy> {
         if class == Class::Abandon {
             let start = self.policy(cluster, Class::Cluster)?.start;
@@ -237,7 +239,19 @@ impl Charter {
         let find = |scope: &Scope| {
             self.class.iter().find(|line| line.class == class && line.scope == *scope)
         };
-        find(&Scope::Cluster(cluster.clone())).or_else(|| find(&Scope::All)).map(|line| line.policy)
+        let policy = find(&Scope::Cluster(cluster.clone())).or_else(|| find(&Scope::All))?.policy;
+        let is_final = class == Class::Irreversible && !mutant::is("minority-decides-for-good");
+        Some(if is_final { self.with_full_majority(policy) } else { policy })
+    }
+
+    /// Makes `policy` ask for more than half of the operators with full rights (rules version 5). With
+    /// parties, a policy that asks for any operator asks for those of a quorum.
+    pub(crate) fn with_full_majority(&self, policy: ClassPolicy) -> ClassPolicy {
+        if !self.is_v5() {
+            return policy;
+        }
+        let majority = u32::try_from(self.full_operators().count() / 2 + 1).unwrap_or(u32::MAX);
+        ClassPolicy { operators: policy.operators.max(majority), ..policy }
     }
 
     /// Returns the policy for amendments.

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use super::{Charter, OperatorLine};
 use crate::id::{ClusterId, Digest, Domain, IdError, KeyName, MemberId};
+use crate::key::VerifierKey;
 use crate::operator_statement::Scope;
 
 pub(super) const PARTIES_RULE: &str = "parties";
@@ -97,6 +98,41 @@ impl Charter {
         let rights =
             self.operator(name).and_then(|line| self.value(&Scope::All, &rights_rule(line)));
         rights == Some(VOTE_ONLY) && self.is_v4()
+    }
+
+    /// Returns the parties under whose names `next` adds a key, although none of their present operators
+    /// is among the `signers`. Such a key would cast that party's vote (*consent*).
+    pub fn unconsented_parties(&self, next: &Self, signers: &[&VerifierKey]) -> BTreeSet<Party> {
+        let mut parties = self.parties();
+        parties.retain(|party| {
+            let mut own = self.operator.iter().filter(|line| line.domain.as_ref() == Some(party));
+            !own.any(|line| signers.contains(&&line.key) && self.has_full_rights(line.key.name()))
+                && (!self.keys_gained(next, party).is_empty() || self.gains_authority(next, party))
+        });
+        parties
+    }
+
+    /// Lists the keys of `party` in `next` that it lacks here, or that have fewer rights here.
+    pub fn keys_gained<'a>(&self, next: &'a Self, party: &Party) -> Vec<&'a VerifierKey> {
+        let (before, mut keys) = (self.keys_of(party), next.keys_of(party));
+        keys.retain(|key| {
+            !before.contains(key)
+                || next.has_full_rights(key.name()) && !self.has_full_rights(key.name())
+        });
+        keys
+    }
+
+    /// Returns whether `next` pins another TLS authority for `party`.
+    pub fn gains_authority(&self, next: &Self, party: &Party) -> bool {
+        next.authority_of(party).is_some_and(|pin| Some(pin) != self.authority_of(party))
+    }
+
+    /// Lists the keys of a party's operators, agents and coordinators.
+    pub fn keys_of(&self, party: &Party) -> Vec<&VerifierKey> {
+        let operators = self.operator.iter().map(|line| &line.key);
+        let keys =
+            operators.chain(self.agent.iter().map(|line| &line.key)).chain(&self.coordinator);
+        keys.filter(|key| self.party_of(key.name()).as_ref() == Some(party)).collect()
     }
 
     /// Makes each failure domain a party.

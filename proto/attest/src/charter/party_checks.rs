@@ -1,19 +1,16 @@
 //! Validates the lines about parties and rights, and warns of weak arrangements.
-//!
-//! The released [`CharterError`](super::CharterError) cannot grow, so these are errors of the text.
 
 use super::parties::{AUTHORITY_PREFIX, ON, PARTIES_RULE, RIGHTS_PREFIX, VOTE_ONLY, rights_rule};
-use super::{Charter, RuleLine};
+use super::{Charter, CharterError, RuleLine};
 use crate::operator_statement::Scope;
-use crate::text::TextError;
 
-fn invalid(key: &'static str, found: impl ToString, why: &'static str) -> Result<(), TextError> {
-    Err(TextError::Contradiction { key, found: found.to_string(), why })
+fn invalid(key: &'static str, found: impl ToString, why: &'static str) -> Result<(), CharterError> {
+    Err(CharterError::Parties { key, found: found.to_string(), why })
 }
 
 impl Charter {
     /// Refuses a line about parties or rights that would have no effect, and anything without an owner.
-    pub(super) fn check_parties(&self) -> Result<(), TextError> {
+    pub(super) fn check_parties(&self) -> Result<(), CharterError> {
         if !self.is_v4() {
             return Ok(());
         }
@@ -25,7 +22,7 @@ impl Charter {
         self.check_authorities()
     }
 
-    fn check_party_rule(&self, line: &RuleLine) -> Result<(), TextError> {
+    fn check_party_rule(&self, line: &RuleLine) -> Result<(), CharterError> {
         let (rule, value) = (line.rule.as_str(), line.value.as_str());
         let is_global = line.scope == Scope::All;
         if rule == PARTIES_RULE && !(is_global && value == ON) {
@@ -47,7 +44,7 @@ impl Charter {
         Ok(())
     }
 
-    fn check_owners(&self) -> Result<(), TextError> {
+    fn check_owners(&self) -> Result<(), CharterError> {
         if let Some(line) = self.operator.iter().find(|line| line.domain.is_none()) {
             let why = "with parties, every operator has one; write its name in place of `-`";
             return invalid("operator", line.key.name(), why);
@@ -81,7 +78,7 @@ impl Charter {
     }
 
     /// Once one authority is pinned only pinned ones count, so a party without a pin would be locked out.
-    fn check_authorities(&self) -> Result<(), TextError> {
+    fn check_authorities(&self) -> Result<(), CharterError> {
         if !self.rule.iter().any(|line| line.rule.as_str().starts_with(AUTHORITY_PREFIX)) {
             return Ok(());
         }
@@ -105,7 +102,7 @@ impl Charter {
             let warning = |line| {
                 format!(
                     "`rule {line}` has no effect before rules version 4; raise the version with \
-                     `quorate charter next --upgrade`"
+                     `quorate upgrade`"
                 )
             };
             return self.rule.iter().filter(is_ignored).map(warning).collect();

@@ -137,7 +137,7 @@ impl Rehearsal {
         let (operators, nobody) = (&electorate.operators, BTreeSet::new());
         let operators_needed = (0..=operators.len()).find(|count| {
             let all = observers.iter().chain(operators.iter().take(*count)).cloned().collect();
-            electorate.tally_under(charter, proposal.kind, &all, &nobody, &nobody).is_won()
+            electorate.tally(&all, &nobody, &nobody).is_won()
         });
         let demanded = usize::try_from(electorate.policy.operators).ok()?;
         let at_hand = (operators.len() / 2 + 1).max(demanded);

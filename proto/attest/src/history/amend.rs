@@ -7,6 +7,7 @@ use crate::charter::{Charter, CharterError};
 use crate::id::{CharterId, Origin};
 use crate::key::VerifierKey;
 use crate::leaf::LeafError;
+use crate::mutant;
 use crate::note::SignatureLine;
 use crate::operator_statement::IncarnationStatement;
 use crate::quorum::Electorate;
@@ -78,7 +79,12 @@ fn check_both_thresholds(
     let new = &signed.statement;
     let approvers = signers(signed, &[old, new], signatures)?;
     check_threshold("old", old, &approvers)?;
-    check_threshold("new", new, &approvers)
+    check_threshold("new", new, &approvers)?;
+    let applies = new.is_v5() && !mutant::is("quorum-adds-keys-to-a-party");
+    match applies.then(|| old.unconsented_parties(new, &approvers).pop_first()).flatten() {
+        Some(party) => Err(LeafRefused::PartyNotAsked { party }),
+        None => Ok(()),
+    }
 }
 
 impl History {

@@ -166,8 +166,7 @@ pub(super) fn validate_authority_known(
     let Some(electorate) = Electorate::of_proposal(charter, proposal, silenced) else {
         return Err(LeafRefused::UnknownCluster { cluster: decision.cluster.clone() });
     };
-    let tally =
-        electorate.tally_under(charter, proposal.kind, &approvers, &BTreeSet::new(), equivocators);
+    let tally = electorate.tally(&approvers, &BTreeSet::new(), equivocators);
     let unconfirmed = charter.unconfirmed_members(proposal, |agent| approvers.contains(agent));
     if !tally.is_won() || !unconfirmed.is_empty() {
         let missing = u32::try_from(unconfirmed.len()).unwrap_or(u32::MAX);

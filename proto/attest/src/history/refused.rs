@@ -202,6 +202,12 @@ pub enum LeafRefused {
     /// Too few operators of the old or the new charter signed. A `multi-party` one counts parties.
     #[error("the {which} charter requires {need} of its {}, {have} signed", unit(which))]
     CharterThreshold { which: &'static str, have: u32, need: u32 },
+    /// An amendment that adds a key under the name of a party that has not signed it (*consent*).
+    #[error(
+        "it adds a key under the name of party {party}, so an operator of {party} must sign too; if \
+         that party has lost its keys, give it a new name in this amendment"
+    )]
+    PartyNotAsked { party: crate::charter::Party },
     /// An amendment that opens the gates of a cluster with dead members (*dead-stays-dead*).
     #[error(
         "members of {cluster} are declared dead, and its gates would fail open: leave them closed"

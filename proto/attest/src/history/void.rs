@@ -183,9 +183,7 @@ impl History {
                 let equivocators = self.equivocators(&id);
                 Electorate::of_proposal(charter, proposal, silenced).is_some_and(|electorate| {
                     let (approvers, rejecters) = (&said.approvers, &said.rejecters);
-                    electorate
-                        .tally_under(charter, proposal.kind, approvers, rejecters, &equivocators)
-                        .is_lost()
+                    electorate.tally(approvers, rejecters, &equivocators).is_lost()
                 })
             }
             VoidCause::Vetoed => is_vetoed(charter, proposal, &said.vetoers),

@@ -55,7 +55,7 @@ fn tally(
     approvers: &BTreeSet<KeyName>,
     rejecters: &BTreeSet<KeyName>,
 ) -> Tally {
-    electorate(charter, kind).tally_under(charter, kind, approvers, rejecters, &BTreeSet::new())
+    electorate(charter, kind).tally(approvers, rejecters, &BTreeSet::new())
 }
 
 fn electorate(charter: &Charter, kind: Kind) -> Electorate {
@@ -73,17 +73,19 @@ fn at_every_size_two_operators_reach_an_undo_and_all_three_each_reversible_kind(
     for size in 1..=200 {
         grow(&mut charter);
         assert_eq!(charter.validate(), Ok(()), "{size}");
+        let mut older = charter.clone();
+        older.set_version(Version::V2);
         for &kind in Kind::ALL {
-            let voters = electorate(&charter, kind);
+            let (voters, before) = (electorate(&charter, kind), electorate(&older, kind));
             let alone = match kind.as_str() {
                 "unban-peer" | "unisolate-member" | "resume" => Some(2),
                 _ => matches!(kind.class(), Class::Local | Class::Cluster).then_some(3),
             };
             for count in 1..=3 {
                 let approvers = operators(count);
-                let by_class = voters.tally(&approvers, &none, &none).is_won();
+                let by_class = before.tally(&approvers, &none, &none).is_won();
                 assert_eq!(
-                    voters.tally_under(&charter, kind, &approvers, &none, &none).is_won(),
+                    voters.tally(&approvers, &none, &none).is_won(),
                     by_class || alone.is_some_and(|alone| count >= alone),
                     "{count} operators, {kind}, {size} members"
                 );

@@ -32,6 +32,7 @@ mod reasons;
 mod response;
 mod slot;
 mod support;
+mod two_ways;
 mod vectors;
 mod verdict;
 mod voids;

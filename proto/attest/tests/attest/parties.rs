@@ -235,3 +235,46 @@ fn the_frozen_log_and_certificates_with_parties_keep_their_verdicts() {
         assert_eq!(verified.is_ok(), is_valid, "{name}");
     }
 }
+
+#[test]
+fn only_a_party_itself_adds_a_key_under_its_name() {
+    let mut charter = four();
+    charter.set_version(Version::LATEST);
+    let changes: [fn(&mut Charter); 4] = [
+        |next| drop(add_operator(next, "site-c", "operator/eve")),
+        |next| next.agent[2].key = signer("agent/neo-9").vkey().clone(),
+        |next| next.set_party_of_coordinator(1, &"site-c".parse().unwrap()),
+        |next| next.rule.retain(|line| line.rule.as_str() != "rights-bot"),
+    ];
+    let owner = |change: usize| if change == 1 { charter.member[2].domain.clone() } else { None };
+    for (at, change) in changes.into_iter().enumerate() {
+        let mut next = charter.clone();
+        change(&mut next);
+        let party = owner(at).unwrap_or_else(|| "site-c".parse().unwrap());
+        let keys = |is_own: bool| -> Vec<_> {
+            let full = charter.operator.iter().filter(|it| charter.has_full_rights(it.key.name()));
+            full.filter(|it| (it.domain.as_ref() == Some(&party)) == is_own)
+                .map(|line| &line.key)
+                .collect()
+        };
+        assert_eq!(
+            Vec::from_iter(charter.unconsented_parties(&next, &keys(false))),
+            [party.clone()]
+        );
+        assert!(charter.unconsented_parties(&next, &keys(true)).is_empty(), "change {at}");
+    }
+
+    let mut world = World::with(charter);
+    let mut next = world.next_charter();
+    add_operator(&mut next, "site-c", "operator/eve");
+    let others = [ANA, BEN, DARA, BOT, "operator/eve"];
+    let refused = world.refuse(&Leaf::Charter(signed(next.clone(), &others)));
+    assert!(matches!(refused, LeafRefused::PartyNotAsked { .. }), "{refused}");
+    world.append(&Leaf::Charter(signed(next, &[ANA, BEN, CHEN]))).unwrap();
+
+    let mut next = world.next_charter();
+    next.operator.retain(|line| *line.key.name() != key_name("operator/eve"));
+    world
+        .append(&Leaf::Charter(signed(next, &[ANA, BEN, DARA])))
+        .expect("a removal needs no consent");
+}

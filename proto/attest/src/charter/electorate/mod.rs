@@ -1,15 +1,21 @@
 //! A charter's electorates and their tallies, which its validation needs too.
+//!
+//! Every verifier counts a vote through [`Electorate::tally`] or [`Electorate::roll_call`], which share
+//! one implementation. The charter selects how: [`two_ways`] for one team, [`parties`] for several
+//! organisations, and [`pooled`] for amendments and for the decisions in old logs.
 
 mod parties;
+mod pooled;
+mod tally;
+mod two_ways;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-use borsh::{BorshDeserialize, BorshSerialize};
-
-use super::{Charter, ClassPolicy};
+pub use self::tally::{Tally, TallyResult};
+use self::tally::{VoteCount, VoteStatus};
+use super::{Charter, ClassPolicy, Party};
 use crate::id::{ClusterId, Domain, KeyName, MemberId};
-use crate::mutant;
 use crate::remediation::{Class, Kind};
 use crate::vote::Verdict;
 
@@ -29,23 +35,35 @@ pub enum Voice {
     Operator(KeyName),
 }
 
+/// The way in which an electorate's votes are counted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Counting {
+    /// The agents' threshold, or a majority of the operators' `keys`.
+    TwoWays { keys: u32 },
+    /// A quorum of parties. Fewer suffice with the `owner` of a local action.
+    Parties { owner: Option<Party> },
+    /// All approvals add up. Under rules versions 3 and 4, `alone` operators also win by themselves.
+    Pooled { alone: Option<u32> },
+}
+
 /// The voters of one proposal, and the number of approvals needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Electorate {
     /// The proposal's class.
     pub class: Class,
-    /// That class's policy.
+    /// The policy that applies to the proposal.
     pub policy: ClassPolicy,
-    /// The observers' voices, each with its observers. Under version 2 this includes the voices of
-    /// targeted members, which may approve but are not counted in `voices`. With parties,
-    /// each voice is a party with all its keys. Otherwise a key that may only vote is a voice here.
+    /// The observers' voices, each with its observers. This includes the voices of targeted members,
+    /// which may approve but are not counted in `voices`. With parties, each voice is a party with all
+    /// its keys. Otherwise a key that may only vote is a voice here.
     pub observers: BTreeMap<Voice, BTreeSet<KeyName>>,
     /// The operators with full rights. Without parties, each is a voice of its own.
     pub operators: BTreeSet<KeyName>,
-    /// n: the number of voices that the fraction applies to.
+    /// n: the number of voices that the policy's fraction applies to.
     pub voices: u32,
-    /// The approvals needed.
+    /// The approvals that the fraction asks for.
     pub need: u32,
+    counting: Counting,
 }
 
 impl Electorate {
@@ -74,8 +92,8 @@ impl Electorate {
         let mut targeted = observers.clone();
         let lines = charter.observers(cluster).filter(|_| kind.has_probe());
         let lines = lines.filter(|line| !out.contains(&line.member));
+        let operators = charter.operator.iter().map(|line| line.key.name());
         if charter.has_parties() {
-            let operators = charter.operator.iter().map(|line| line.key.name());
             let voters = operators.chain(lines.map(|line| line.key.name()));
             return Some(Self::of_parties(charter, (class, policy), voters));
         }
@@ -88,90 +106,45 @@ impl Electorate {
             let voices = if is_targeted { &mut targeted } else { &mut observers };
             voices.entry(voice).or_default().insert(name);
         }
-        let electorate = Self::new(class, policy, observers, operators(charter));
-        let electorate =
-            if charter.is_v2() { electorate.with_v2_rules(targeted) } else { electorate };
-        Some(electorate.with_rights(charter))
-    }
-
-    /// Lets a key that may only vote keep an operator's voice, without counting as an operator.
-    fn with_rights(mut self, charter: &Charter) -> Self {
-        let limited: Vec<KeyName> =
-            self.operators.iter().filter(|name| !charter.has_full_rights(name)).cloned().collect();
-        for name in limited {
-            self.operators.remove(&name);
-            self.observers.insert(Voice::Operator(name.clone()), BTreeSet::from([name]));
-        }
-        self
-    }
-
-    /// Applies the rules of version 2: a majority of the operators decides where no observer is in
-    /// n, and elsewhere the `targeted` voices may approve without being counted in n.
-    fn with_v2_rules(mut self, targeted: BTreeMap<Voice, BTreeSet<KeyName>>) -> Self {
-        if !self.observers.is_empty() {
+        let mut electorate = if charter.is_v5() {
+            Self::of_two_ways(charter, (class, policy), observers)
+        } else {
+            Self::of_old_rules(charter, (kind, policy), observers)
+        };
+        if charter.is_v2() && !electorate.observers.is_empty() {
             for (voice, names) in targeted {
                 // A domain stays one voice: if it is in n, its other observers speak for it.
-                self.observers.entry(voice).or_insert(names);
-            }
-        } else if self.class != Class::Abandon {
-            self.need = self.majority_of(self.voices);
-            if mutant::is("one-operator-decides-alone") {
-                (self.need, self.policy.operators) = (1, 0);
+                electorate.observers.entry(voice).or_insert(names);
             }
         }
-        self
+        for name in operators.filter(|name| !electorate.operators.contains(*name)) {
+            let voice = Voice::Operator(name.clone());
+            electorate.observers.insert(voice, BTreeSet::from([name.clone()]));
+        }
+        Some(electorate)
     }
 
-    /// Returns the electorate of a charter or an incarnation: the operators.
+    /// Returns the electorate of a charter or an incarnation: the operators with full rights.
     pub fn of_charter(charter: &Charter) -> Option<Self> {
         let policy = charter.charter_policy()?;
         Some(if charter.has_parties() {
             Self::of_parties(charter, (Class::Charter, policy), charter.full_operators())
         } else {
-            let operators = charter.full_operators().cloned().collect();
-            Self::new(Class::Charter, policy, BTreeMap::new(), operators)
+            let (voices, counting) =
+                (charter.full_operators().count(), Counting::Pooled { alone: None });
+            Self::new(charter, (Class::Charter, policy), BTreeMap::new(), voices, counting)
         })
     }
 
     fn new(
-        class: Class,
-        policy: ClassPolicy,
+        charter: &Charter,
+        (class, policy): (Class, ClassPolicy),
         observers: BTreeMap<Voice, BTreeSet<KeyName>>,
-        operators: BTreeSet<KeyName>,
+        voices: usize,
+        counting: Counting,
     ) -> Self {
-        let mut voices = observers.len();
-        // Operators' approvals always count. Operators are in n only if required, or the only
-        // voters.
-        match class {
-            Class::Irreversible | Class::Charter | Class::Abandon => voices += operators.len(),
-            Class::Cluster | Class::Local if observers.is_empty() => voices = operators.len(),
-            Class::Cluster | Class::Local => {}
-        }
-        let voices = u32::try_from(voices).unwrap_or(u32::MAX);
-        let need = policy.need(voices);
-        Self { class, policy, observers, operators, voices, need }
-    }
-
-    /// Returns how many operators win `kind` without any observer, if `charter` lets them (rules version 3).
-    ///
-    /// Observers abstain from whatever their adapters cannot judge, and the log cannot tell when. So the
-    /// operators' majority lifts a restriction, and all of them reach any other reversible kind. The
-    /// policy's minimum holds for both, even if it exceeds their number.
-    fn operators_alone(&self, charter: &Charter, kind: Kind) -> Option<u32> {
-        let is_reversible = matches!(self.class, Class::Local | Class::Cluster)
-            || mutant::is("operators-alone-do-anything");
-        if !is_reversible || !charter.is_v3() || mutant::is("operators-need-observers") {
-            return None;
-        }
-        let all = self.operator_count();
-        let is_undo = kind.lifts_a_restriction() && !mutant::is("undo-needs-every-operator");
-        Some(if is_undo || mutant::is("majority-does-anything-reversible") {
-            self.majority_of(all)
-        } else if mutant::is("operators-undercut-minimum") {
-            all
-        } else {
-            self.majority_of(all).max(all)
-        })
+        let (operators, voices) = (charter.full_operators().cloned().collect(), count(voices));
+        Self { class, policy, observers, operators, voices, need: policy.need(voices), counting }
     }
 
     /// Returns more than half of `voices`, and at least the policy's minimum and 2.
@@ -180,155 +153,84 @@ impl Electorate {
         ClassPolicy { numerator: 1, denominator: 2, min, ..self.policy }.need(voices)
     }
 
-    fn operator_count(&self) -> u32 {
-        u32::try_from(self.operators.len()).unwrap_or(u32::MAX)
+    /// Returns the most voices, beside the operators with full rights, on which a won tally rests.
+    pub fn voices_to_win(&self) -> u32 {
+        match self.counting {
+            Counting::TwoWays { keys } => self.need.max(self.majority_of(keys)),
+            Counting::Parties { .. } | Counting::Pooled { .. } => self.need,
+        }
     }
 
-    /// Counts the votes against the class's threshold alone, ignoring those of `equivocators`. A
-    /// proposal is decided by [`Electorate::tally_under`].
+    /// Counts the votes. Each of the `equivocators` counts as a rejection.
     pub fn tally(
         &self,
         approvers: &BTreeSet<KeyName>,
         rejecters: &BTreeSet<KeyName>,
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
-        self.tally_of(None, &Votes { approvers, rejecters, equivocators })
+        self.count(&mut |name| {
+            if equivocators.contains(name) || rejecters.contains(name) {
+                VoteStatus::Against
+            } else if approvers.contains(name) {
+                VoteStatus::For
+            } else {
+                VoteStatus::Open
+            }
+        })
     }
 
-    /// Counts like [`Electorate::tally`], and also lets the operators win `kind` alone where `charter`
-    /// does.
-    pub fn tally_under(
-        &self,
-        charter: &Charter,
-        kind: Kind,
-        approvers: &BTreeSet<KeyName>,
-        rejecters: &BTreeSet<KeyName>,
-        equivocators: &BTreeSet<KeyName>,
-    ) -> Tally {
-        let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_of(self.operators_alone(charter, kind), &votes)
-    }
-
-    fn tally_of(&self, alone: Option<u32>, votes: &Votes<'_>) -> Tally {
-        if self.has_parties() {
-            return self.tally_of_parties(&|name| votes.of_key(name));
-        }
-        self.tally_by(alone, |names| votes.of_keys(names))
-    }
-
-    /// Counts `votes`, which must be strictly sorted by name, in one pass. Also returns those who
-    /// have not voted: the operators, then the observers by voice.
+    /// Counts `votes`, which must be strictly sorted by name. Also returns those who have not voted:
+    /// the operators, then the observers by voice.
     pub fn roll_call(
         &self,
         votes: &[(KeyName, Verdict)],
         equivocators: &BTreeSet<KeyName>,
     ) -> (Tally, Vec<KeyName>) {
-        self.roll_call_by(None, votes, equivocators)
-    }
-
-    /// Counts like [`Electorate::roll_call`], with the result of [`Electorate::tally_under`].
-    pub fn roll_call_under(
-        &self,
-        charter: &Charter,
-        kind: Kind,
-        votes: &[(KeyName, Verdict)],
-        equivocators: &BTreeSet<KeyName>,
-    ) -> (Tally, Vec<KeyName>) {
-        self.roll_call_by(self.operators_alone(charter, kind), votes, equivocators)
-    }
-
-    fn roll_call_by(
-        &self,
-        alone: Option<u32>,
-        votes: &[(KeyName, Verdict)],
-        equivocators: &BTreeSet<KeyName>,
-    ) -> (Tally, Vec<KeyName>) {
+        let mut cursor = Cursor { votes, at: 0 };
+        let mut vote = |name: &KeyName| match cursor.find(name) {
+            _ if equivocators.contains(name) => VoteStatus::Against,
+            Some(Verdict::Approve) => VoteStatus::For,
+            Some(Verdict::Reject) => VoteStatus::Against,
+            None => VoteStatus::Open,
+        };
         if self.has_parties() {
-            let vote = |name: &KeyName| {
-                let at = votes.binary_search_by(|(voter, _)| voter.cmp(name)).ok();
-                match at.and_then(|at| votes.get(at)) {
-                    _ if equivocators.contains(name) => VoteStatus::Against,
-                    Some((_, Verdict::Approve)) => VoteStatus::For,
-                    Some((_, Verdict::Reject)) => VoteStatus::Against,
-                    None => VoteStatus::Open,
-                }
-            };
-            return (self.tally_of_parties(&vote), self.missing_of_parties(&vote));
+            return (self.count(&mut vote), self.missing_of_parties(&mut vote));
         }
         let mut silent = Vec::with_capacity(self.operators.len().saturating_sub(votes.len()));
-        let tally = self.tally_by(alone, |names| {
-            let from = votes.partition_point(|(voter, _)| Some(voter) < names.first());
-            let mut rest = votes.get(from..).unwrap_or_default();
-            VoteCount::of(names.iter().map(|name| match advance_to(&mut rest, name) {
-                _ if equivocators.contains(name) => VoteStatus::Against,
-                Some(Verdict::Approve) => VoteStatus::For,
-                Some(Verdict::Reject) => VoteStatus::Against,
-                None => {
-                    silent.push(name.clone());
-                    VoteStatus::Open
-                }
-            }))
+        let tally = self.count(&mut |name| {
+            let status = vote(name);
+            silent.extend((status == VoteStatus::Open).then(|| name.clone()));
+            status
         });
         (tally, silent)
     }
 
-    /// Calls `said` for the operators, then for the observers of each voice. `alone` operators win by
-    /// themselves.
-    fn tally_by(
-        &self,
-        alone: Option<u32>,
-        mut said: impl FnMut(&BTreeSet<KeyName>) -> VoteCount,
-    ) -> Tally {
-        let operators = said(&self.operators);
-        let voices = self.observers.values();
-        let observers = VoteCount::of(voices.map(|members| said(members).as_voice(members.len())));
-        let mut have = observers.approving + operators.approving;
-        if mutant::is("vote-counted-twice") {
-            have += operators.approving;
-        }
-        let operators_need =
-            if mutant::is("operators-not-needed") { 0 } else { self.policy.operators };
-        let result = if have >= self.need && operators.approving >= operators_need {
-            TallyResult::Won
-        } else if have + observers.open + operators.open < self.need
-            || operators.approving + operators.open < self.policy.operators
-        {
-            TallyResult::Lost
-        } else {
-            TallyResult::Pending
-        };
-        let tally = Tally {
-            result,
-            have,
-            need: self.need,
-            voices: self.voices,
-            operators_have: operators.approving,
-            operators_need: self.policy.operators,
-        };
-        let Some(need) = alone.filter(|_| !tally.is_won()) else { return tally };
-        let required = need.max(operators_need);
-        // While only operators approve, their own count says how many votes are really missing.
-        let is_nearer = operators.approving > 0 && observers.approving == 0 && need < self.need;
-        let result = if operators.approving >= required {
-            TallyResult::Won
-        } else if operators.approving + operators.open >= required && (is_nearer || tally.is_lost())
-        {
-            TallyResult::Pending
-        } else {
-            return tally;
-        };
-        Tally { result, have: operators.approving, need, voices: self.operator_count(), ..tally }
-    }
-
     /// Returns the tally if all voters approved. A class is reachable if that tally is won.
     pub fn everybody(&self) -> Tally {
-        if self.has_parties() {
-            return self.tally_of_parties(&|_| VoteStatus::For);
+        self.count(&mut |_| VoteStatus::For)
+    }
+
+    /// Counts the votes, given that of each key. Without parties it asks once for each: the operators
+    /// first, then the observers by voice.
+    fn count(&self, vote: &mut dyn FnMut(&KeyName) -> VoteStatus) -> Tally {
+        match &self.counting {
+            Counting::TwoWays { keys } => self.tally_of_two_ways(*keys, self.turnout(vote)),
+            Counting::Parties { owner } => self.tally_of_parties(owner.as_ref(), vote),
+            Counting::Pooled { alone } => self.tally_of_pool(*alone, self.turnout(vote)),
         }
-        self.tally_by(None, |names| VoteCount {
-            approving: u32::try_from(names.len()).unwrap_or(u32::MAX),
-            open: 0,
-        })
+    }
+
+    fn turnout(&self, vote: &mut dyn FnMut(&KeyName) -> VoteStatus) -> Turnout {
+        let operators = VoteCount::of(self.operators.iter().map(&mut *vote));
+        let mut turnout = Turnout { operators, ..Turnout::default() };
+        for (voice, keys) in &self.observers {
+            let group = match voice {
+                Voice::Operator(_) => &mut turnout.voters,
+                Voice::Domain(_) | Voice::Observer(_) => &mut turnout.agents,
+            };
+            group.record(VoteCount::of(keys.iter().map(&mut *vote)).as_voice(keys.len()));
+        }
+        turnout
     }
 
     /// Returns whether a key has a voice here, alone or in its domain.
@@ -337,121 +239,38 @@ impl Electorate {
     }
 }
 
-fn operators(charter: &Charter) -> BTreeSet<KeyName> {
-    charter.operator.iter().map(|line| line.key.name().clone()).collect()
+/// The votes of an electorate without parties, by the kind of voice.
+#[derive(Clone, Copy, Default)]
+struct Turnout {
+    /// The operators with full rights.
+    operators: VoteCount,
+    /// The operators' keys that may only vote.
+    voters: VoteCount,
+    agents: VoteCount,
 }
 
-/// Returns the vote of `name`, and advances the sorted `votes` past it.
-fn advance_to(votes: &mut &[(KeyName, Verdict)], name: &KeyName) -> Option<Verdict> {
-    loop {
-        let ((voter, verdict), rest) = votes.split_first()?;
-        match voter.cmp(name) {
-            Ordering::Less => *votes = rest,
-            Ordering::Equal => {
-                *votes = rest;
-                return Some(*verdict);
-            }
-            Ordering::Greater => return None,
-        }
-    }
+fn count(items: usize) -> u32 {
+    u32::try_from(items).unwrap_or(u32::MAX)
 }
 
-/// The vote of one voice so far.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum VoteStatus {
-    For,
-    Open,
-    Against,
+/// Looks keys up in sorted votes. Each vote is counted against all keys, which mostly come in order,
+/// so the next position is tried before a search.
+struct Cursor<'a> {
+    votes: &'a [(KeyName, Verdict)],
+    /// All votes before this position sort before the key that was looked up last, or are its own.
+    at: usize,
 }
 
-struct Votes<'a> {
-    approvers: &'a BTreeSet<KeyName>,
-    rejecters: &'a BTreeSet<KeyName>,
-    equivocators: &'a BTreeSet<KeyName>,
-}
-
-impl Votes<'_> {
-    fn of_keys(&self, names: &BTreeSet<KeyName>) -> VoteCount {
-        VoteCount::of(names.iter().map(|name| self.of_key(name)))
-    }
-
-    fn of_key(&self, name: &KeyName) -> VoteStatus {
-        if self.equivocators.contains(name) || self.rejecters.contains(name) {
-            // Both at once is equivocation too, proven or not: it never counts as an approval.
-            return VoteStatus::Against;
-        }
-        if self.approvers.contains(name) { VoteStatus::For } else { VoteStatus::Open }
-    }
-}
-
-/// The number of voters that approve or still may. A charter's size keeps both within `u32`.
-#[derive(Default)]
-struct VoteCount {
-    approving: u32,
-    open: u32,
-}
-
-impl VoteCount {
-    fn of(votes: impl Iterator<Item = VoteStatus>) -> Self {
-        votes.fold(Self::default(), |mut said, vote| {
-            match vote {
-                VoteStatus::For => said.approving += 1,
-                VoteStatus::Open => said.open += 1,
-                VoteStatus::Against => {}
-            }
-            said
-        })
-    }
-
-    /// Returns a domain's vote, which needs more than half of its observers.
-    fn as_voice(&self, members: usize) -> VoteStatus {
-        let is_most = |some: u32| some as usize * 2 > members;
-        if is_most(self.approving) {
-            VoteStatus::For
-        } else if is_most(self.approving + self.open) {
-            VoteStatus::Open
-        } else {
-            VoteStatus::Against
-        }
-    }
-}
-
-/// The status of a tally.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum TallyResult {
-    /// More votes can decide it.
-    Pending,
-    /// Enough approvals, operators among them.
-    Won,
-    /// The remaining votes cannot win it.
-    Lost,
-}
-
-/// The votes on one proposal, counted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Tally {
-    /// Pending, won or lost.
-    pub result: TallyResult,
-    /// Voices that approve.
-    pub have: u32,
-    /// Approvals needed.
-    pub need: u32,
-    /// n: the number of voices that the fraction applies to.
-    pub voices: u32,
-    /// Operators that approve.
-    pub operators_have: u32,
-    /// Operators needed among the approvals.
-    pub operators_need: u32,
-}
-
-impl Tally {
-    /// Returns whether enough approve.
-    pub fn is_won(&self) -> bool {
-        self.result == TallyResult::Won
-    }
-
-    /// Returns whether it can no longer be won.
-    pub fn is_lost(&self) -> bool {
-        self.result == TallyResult::Lost
+impl Cursor<'_> {
+    fn find(&mut self, name: &KeyName) -> Option<Verdict> {
+        let order = |at: usize| self.votes.get(at).map(|(voter, _)| voter.cmp(name));
+        let is_past = || self.at.checked_sub(1).and_then(order).is_none_or(Ordering::is_lt);
+        let found = match order(self.at) {
+            Some(Ordering::Equal) => Ok(self.at),
+            Some(Ordering::Greater) | None if is_past() => Err(self.at),
+            Some(_) | None => self.votes.binary_search_by(|(voter, _)| voter.cmp(name)),
+        };
+        self.at = found.map_or_else(|next| next, |at| at + 1);
+        self.votes.get(found.ok()?).map(|(_, verdict)| *verdict)
     }
 }

@@ -1,12 +1,11 @@
 //! The electorate and the tally of a charter with parties (*consent*).
 //!
-//! The released [`Electorate`] cannot grow, so its voices carry the parties: each lists all keys of one
-//! party, operators included. The owner of a local action has the only voice that is not a domain.
+//! Each voice lists all keys of one party, operators included.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Electorate, Tally, TallyResult, Voice, VoteCount, VoteStatus};
-use crate::charter::{Charter, ClassPolicy};
+use super::{Counting, Electorate, Tally, TallyResult, Voice, VoteCount, VoteStatus};
+use crate::charter::{Charter, ClassPolicy, Party};
 use crate::id::KeyName;
 use crate::mutant;
 use crate::proposal::Proposal;
@@ -25,40 +24,43 @@ impl Electorate {
                 observers.entry(Voice::Domain(party)).or_default().insert(name.clone());
             }
         }
-        let voices = u32::try_from(observers.len()).unwrap_or(u32::MAX);
+        let (voices, counting) = (observers.len(), Counting::Parties { owner: None });
         let need = charter.party_quorum() - u32::from(mutant::is("party-quorum-minus-one"));
-        let operators = charter.full_operators().cloned().collect();
-        Self { class, policy, observers, operators, voices, need }
+        Self { need, ..Self::new(charter, (class, policy), observers, voices, counting) }
     }
 
     /// Marks the party for which `proposal` is a local action on its own member.
     pub(crate) fn mark_owner(&mut self, charter: &Charter, proposal: &Proposal) {
-        if let Some(owner) = charter.owner_of_local_action(proposal)
-            && let Some(executor) = proposal.executor.first()
-            && let Some(keys) = self.observers.remove(&Voice::Domain(owner))
-        {
-            self.observers.insert(Voice::Observer(executor.clone()), keys);
+        if let Counting::Parties { owner } = &mut self.counting {
+            *owner = charter.owner_of_local_action(proposal);
         }
     }
 
-    /// Returns whether the voices are parties. Every party has an operator, so one voice shows it.
+    /// Returns whether the voices are parties.
     pub fn has_parties(&self) -> bool {
-        self.observers.values().next().is_some_and(|keys| !keys.is_disjoint(&self.operators))
+        matches!(self.counting, Counting::Parties { .. })
+    }
+
+    fn keys_of(&self, party: Option<&Party>) -> Option<&BTreeSet<KeyName>> {
+        self.observers.get(&Voice::Domain(party?.clone()))
     }
 
     /// Counts the parties, given the vote of each key.
-    pub(super) fn tally_of_parties(&self, vote: &dyn Fn(&KeyName) -> VoteStatus) -> Tally {
+    pub(super) fn tally_of_parties(
+        &self,
+        owner: Option<&Party>,
+        vote: &mut dyn FnMut(&KeyName) -> VoteStatus,
+    ) -> Tally {
         let voices = || self.observers.values();
         let parties = if mutant::is("keys-vote-as-parties") {
-            VoteCount::of(voices().flatten().map(vote))
+            VoteCount::of(voices().flatten().map(&mut *vote))
         } else {
             VoteCount::of(voices().map(|keys| self.vote_of_party(keys, vote)))
         };
         let operators = VoteCount::of(voices().map(|keys| self.vote_of_operators(keys, vote)));
         let needs_operators = self.policy.operators > 0 && !mutant::is("operators-not-needed");
         let operators_need = if needs_operators { self.need } else { 0 };
-        let owner = self.observers.iter().find(|(voice, _)| !matches!(voice, Voice::Domain(_)));
-        let owner = owner.filter(|_| !needs_operators).map(|(_, keys)| {
+        let owner = self.keys_of(owner).filter(|_| !needs_operators).map(|keys| {
             let is_assumed = mutant::is("local-action-without-owner");
             if is_assumed { VoteStatus::For } else { self.vote_of_party(keys, vote) }
         });
@@ -70,9 +72,7 @@ impl Electorate {
         };
         let result = if parties.approving >= need && operators.approving >= operators_need {
             TallyResult::Won
-        } else if parties.approving + parties.open < least
-            || operators.approving + operators.open < operators_need
-        {
+        } else if parties.possible() < least || operators.possible() < operators_need {
             TallyResult::Lost
         } else {
             TallyResult::Pending
@@ -88,9 +88,17 @@ impl Electorate {
     }
 
     /// Lists the keys whose approval would add to the tally: the operators, then the others by party.
-    pub(super) fn missing_of_parties(&self, vote: &dyn Fn(&KeyName) -> VoteStatus) -> Vec<KeyName> {
+    pub(super) fn missing_of_parties(
+        &self,
+        vote: &mut dyn FnMut(&KeyName) -> VoteStatus,
+    ) -> Vec<KeyName> {
         let (mut operators, mut others) = (Vec::new(), Vec::new());
-        for keys in self.observers.values() {
+        let mut parties: Vec<_> = self.observers.values().collect();
+        // Stored answers list the keys of a local action's owner last.
+        if let Counting::Parties { owner } = &self.counting {
+            parties.sort_by_key(|keys| Some(*keys) == self.keys_of(owner.as_ref()));
+        }
+        for keys in parties {
             let party = self.vote_of_party(keys, vote);
             let wants_operator = self.vote_of_operators(keys, vote) == VoteStatus::Open
                 && (party != VoteStatus::For || self.policy.operators > 0);
@@ -110,7 +118,7 @@ impl Electorate {
     fn vote_of_party(
         &self,
         keys: &BTreeSet<KeyName>,
-        vote: &dyn Fn(&KeyName) -> VoteStatus,
+        vote: &mut dyn FnMut(&KeyName) -> VoteStatus,
     ) -> VoteStatus {
         match self.vote_of_operators(keys, vote) {
             VoteStatus::Open => joint(keys.iter().map(vote)),
@@ -121,7 +129,7 @@ impl Electorate {
     fn vote_of_operators(
         &self,
         keys: &BTreeSet<KeyName>,
-        vote: &dyn Fn(&KeyName) -> VoteStatus,
+        vote: &mut dyn FnMut(&KeyName) -> VoteStatus,
     ) -> VoteStatus {
         joint(keys.intersection(&self.operators).map(vote))
     }
