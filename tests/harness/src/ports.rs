@@ -4,13 +4,20 @@
 //! kernel hands out to outgoing connections. No two blocks of a process overlap, and each process
 //! starts at a port that depends on its id. Processes also reserve their ports against each other, because
 //! those of a deployment in a power cut look free.
+//!
+//! A test that expects a refused connection takes its port from here too, and ends its listener with
+//! [`close`] or a [`Closer`]. Dropping a listener is not enough: while another test starts a program, the
+//! child holds a copy of every socket, and the port goes on answering until that child's `exec`.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, Shutdown, TcpStream};
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
+
+use tokio::net::TcpSocket;
 
 /// The first port that is tried.
 const LOWEST: u16 = 20_000;
@@ -40,6 +47,36 @@ pub fn block(count: u16) -> u16 {
         .start
 }
 
+/// Returns an address on which nothing listens, and which no other test gets.
+#[must_use]
+pub fn address() -> std::net::SocketAddr {
+    (Ipv4Addr::LOCALHOST, block(1)).into()
+}
+
+/// Ends a listener in every process that holds a copy of it, once this value is dropped.
+#[derive(Debug)]
+pub struct Closer(TcpStream);
+
+impl Closer {
+    /// Takes a copy of `listener`, which can then move into a server.
+    #[must_use]
+    pub fn new(listener: &impl AsFd) -> Self {
+        Self(listener.as_fd().try_clone_to_owned().expect("a file descriptor").into())
+    }
+}
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        // It fails only if the socket has stopped listening already.
+        drop(self.0.shutdown(Shutdown::Read));
+    }
+}
+
+/// Makes the port of `listener` refuse connections from now on.
+pub fn close(listener: impl AsFd) {
+    drop(Closer::new(&listener));
+}
+
 /// A position maps to the same port whatever `count` is, or blocks of different sizes would overlap
 /// once the position has wrapped around.
 fn ports_at(position: u32, count: u16) -> Range<u16> {
@@ -61,8 +98,25 @@ fn lock(group: u16) -> Option<UnixDatagram> {
     UnixDatagram::bind_addr(&name).ok()
 }
 
+/// It binds without listening, so that no child can inherit a socket that answers.
 fn is_free(port: u16) -> bool {
-    TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    let bind = |socket: TcpSocket| {
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, port).into())
+    };
+    TcpSocket::new_v4().and_then(bind).is_ok()
+}
+
+#[test]
+fn a_closed_port_refuses_although_a_copy_of_its_listener_lives() {
+    let address = address();
+    let listener = std::net::TcpListener::bind(address).expect("a port");
+    let inherited = listener.try_clone().expect("a copy");
+    assert!(!is_free(address.port()) && TcpStream::connect(address).is_ok());
+    close(listener);
+    assert!(TcpStream::connect(address).is_err());
+    std::net::TcpListener::bind(address).expect("the port can be used again");
+    drop(inherited);
 }
 
 #[test]
