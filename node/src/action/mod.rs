@@ -439,6 +439,12 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Ok(())
     }
 
+    /// Returns whether Quorate knows what its actions do. A user's own program can do anything, so its
+    /// preconditions never replace the operators' votes.
+    fn is_built_in(&self) -> bool {
+        true
+    }
+
     /// Returns its optional roles.
     fn roles(&self) -> Roles<'_> {
         Roles::default()

@@ -99,7 +99,7 @@ fn a_voter_measures_a_finding_and_approves_only_the_playbooks_parameters() {
     let shelf = Shelf::new(vec![playbook()]);
     let rung = due(&world, "n1");
     let good = asked(&mut world, &rung, "n1", "n1", &["height 7"]);
-    assert!(matches!(vote(&world, &shelf, &good), Ok(Ballot::ByAdapter(_))));
+    assert!(matches!(vote(&world, &shelf, &good), Ok(Ballot::ByAdapter(..))));
     let higher = Rung { attempts: 9, ..rung.clone() };
     let wrong = [
         ("nothing it asks for", asked(&mut world, &rung, "n1", "n1", &[])),

@@ -96,7 +96,7 @@ fn an_agent_abstains_if_it_is_not_an_eligible_observer_or_has_no_probe() {
     let halt = world.proposal(Kind::Halt, "member:n4", &["n4"], &[]);
     assert!(matches!(judge(&world, "n1", &[], &halt), Err(Abstains::NoProbe { .. })));
     let quiesce = world.proposal(Kind::Quiesce, "service:a", &["n1"], &[]);
-    assert!(matches!(judge(&world, "n1", &[], &quiesce), Ok(Ballot::ByAdapter(_))));
+    assert!(matches!(judge(&world, "n1", &[], &quiesce), Ok(Ballot::ByAdapter(..))));
 }
 
 #[test]
@@ -105,5 +105,5 @@ fn a_ban_of_an_outside_peer_without_evidence_gets_no_vote() {
     let mut ban = world.proposal(Kind::BanPeer, "peer:honest", &["n1"], &["ttl-ms 600000"]);
     assert!(matches!(judge(&world, "n1", &[], &ban), Err(Abstains::NoEvidence { .. })));
     ban.evidence = vec![Digest::of(b"anything")];
-    assert!(matches!(judge(&world, "n1", &[], &ban), Ok(Ballot::ByAdapter(_))));
+    assert!(matches!(judge(&world, "n1", &[], &ban), Ok(Ballot::ByAdapter(..))));
 }

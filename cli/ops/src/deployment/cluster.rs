@@ -162,8 +162,9 @@ impl ClusterOptions {
     /// Refuses a flag that belongs to other systems.
     fn check_accepted(&self, flag: &str) -> Result<(), Failure> {
         let accepts = |profile: &&Profile| profile.flags.contains(&flag);
-        let others =
-            any_of(systems::profiles().filter(|it| accepts(it) && it.name != systems::system_file::NAME));
+        let others = any_of(
+            systems::profiles().filter(|it| accepts(it) && it.name != systems::system_file::NAME),
+        );
         if others.is_empty() || self.profile().as_ref().is_some_and(accepts) {
             return Ok(());
         }

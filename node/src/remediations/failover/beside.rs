@@ -48,6 +48,10 @@ impl Adapter for FenceBeside {
         both
     }
 
+    fn is_built_in(&self) -> bool {
+        self.system.is_built_in()
+    }
+
     fn roles(&self) -> Roles<'_> {
         self.system.roles()
     }

@@ -18,7 +18,7 @@ use super::{
 use crate::action::Action;
 use crate::adapters::OFFENCES_FILE;
 use crate::log::quorum::{Asked, Stage};
-use crate::voter::vote::{Abstains, Ballot, BanCase, GuardError, OffenceFile, VoteContext};
+use crate::voter::vote::{Abstains, Ballot, BanCase, Ground, GuardError, OffenceFile, VoteContext};
 
 /// The pause after a vote could not be recorded.
 const RETRY: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ enum Evidence {
     /// This observer is not asked.
     NoVoice,
     /// Only an adapter can tell: that of this charter's name.
-    Ask(Box<Action>, AdapterName),
+    Ask(Box<Action>, Ground, AdapterName),
     /// Only the readings can tell whether this validator, which the chain needs, has stopped signing.
     Signer(MemberId),
     /// The log proves the offence, and only the readings can tell whether the chain bears the ban.
@@ -86,10 +86,10 @@ impl Monitor {
                     state.judged.insert(id);
                     judge_beside(id, async move { check.run().await }, tell);
                 }
-                Evidence::Ask(action, charter) => {
+                Evidence::Ask(action, ground, charter) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
-                    self.ask_adapter(&proposal, *action, charter, tell);
+                    self.ask_adapter(&proposal, *action, ground, charter, tell);
                 }
             }
         }
@@ -136,9 +136,11 @@ impl Monitor {
             VoteContext { history, name, cluster, liveness, agreement, freshness, shelf, now }
                 .judge(proposal)
         };
-        let ask = |action| {
+        let ask = |action, ground| {
             let line = history.charter().cluster(&self.cluster);
-            line.map_or(Evidence::NoVoice, |line| Evidence::Ask(action, line.adapter.clone()))
+            line.map_or(Evidence::NoVoice, |line| {
+                Evidence::Ask(action, ground, line.adapter.clone())
+            })
         };
         match ballot {
             Ok(Ballot::Approve) => Ok(self
@@ -161,15 +163,17 @@ impl Monitor {
                          [evidence] table"
                     ))
                 } else {
-                    ask(Box::new(Action::of(proposal)))
+                    ask(Box::new(Action::of(proposal)), Ground::Fault)
                 })
             }
-            Ok(Ballot::ByAdapter(action)) => Ok(match StartKind::of(history.charter(), proposal) {
-                Some(kind) => self
-                    .judge_start(history, kind)
-                    .map_or_else(Evidence::Missing, |()| Evidence::For),
-                None => ask(action),
-            }),
+            Ok(Ballot::ByAdapter(action, ground)) => {
+                Ok(match StartKind::of(history.charter(), proposal) {
+                    Some(kind) => self
+                        .judge_start(history, kind)
+                        .map_or_else(Evidence::Missing, |()| Evidence::For),
+                    None => ask(action, ground),
+                })
+            }
             Err(Abstains::NoProbe { .. } | Abstains::NoVoice) => Ok(Evidence::NoVoice),
             Err(abstains) => Ok(Evidence::Missing(abstains.to_string())),
         }
@@ -181,6 +185,7 @@ impl Monitor {
         &self,
         proposal: &Proposal,
         action: Action,
+        ground: Ground,
         charter: AdapterName,
         tell: &mpsc::Sender<CallResult>,
     ) {
@@ -196,7 +201,7 @@ impl Monitor {
             });
         let is_target = proposal.target_member().as_ref() == Some(&self.member);
         let judged = async move {
-            let inquiry = Inquiry { adapters, proposal, action, charter, offences, lag };
+            let inquiry = Inquiry { adapters, proposal, action, ground, charter, offences, lag };
             match case {
                 Some(case) => inquiry.by_evidence(case, is_target).await,
                 None => inquiry.by_adapter().await,

@@ -11,7 +11,7 @@ use super::lag::LagCheck;
 use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
-use crate::voter::vote::{BanCase, OffenceFile, proven_by_adapter};
+use crate::voter::vote::{BanCase, Ground, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
 const MEASURE: Duration = Duration::from_secs(5);
@@ -23,6 +23,7 @@ pub(super) struct Inquiry {
     pub(super) adapters: Adapters,
     pub(super) proposal: Proposal,
     pub(super) action: Action,
+    pub(super) ground: Ground,
     /// The adapter that the charter names.
     pub(super) charter: AdapterName,
     /// For a ban, the offences that this agent has voted on.
@@ -32,7 +33,7 @@ pub(super) struct Inquiry {
 }
 
 impl Inquiry {
-    /// Approves if the adapter evaluates this kind, and its evidence, plan and preconditions hold.
+    /// Approves if the adapter evaluates this kind, the action is needed, and its evidence, plan and preconditions hold.
     pub(super) async fn by_adapter(&self) -> Result<(), String> {
         let Self { proposal, action, .. } = self;
         let adapter = self.adapter()?;
@@ -47,7 +48,7 @@ impl Inquiry {
             } else {
                 None
             };
-            let needed = adapter.is_needed(action, MEASURE);
+            let needed = self.is_needed(&*adapter);
             tokio::try_join!(needed, self.preconditions()).map(|_| offence)
         })
         .await?;
@@ -78,6 +79,23 @@ impl Inquiry {
             self.no_lag().await?;
         }
         case.approve(offence).await
+    }
+
+    /// Requires a ground for the action, or else that the adapter finds the fault now.
+    async fn is_needed(&self, adapter: &dyn Adapter) -> Result<(), String> {
+        let Proposal { kind, target, .. } = &self.proposal;
+        let has_ground = match self.ground {
+            Ground::Fault => true,
+            Ground::BuiltInOnly => adapter.is_built_in(),
+            Ground::None => false,
+        };
+        if !has_ground && !adapter.find(*kind, MEASURE).await.iter().any(|it| it.target == *target)
+        {
+            return Err(format!(
+                "it measures no fault of {target} that {kind} remedies; operators decide"
+            ));
+        }
+        adapter.is_needed(&self.action, MEASURE).await
     }
 
     async fn preconditions(&self) -> Result<(), String> {

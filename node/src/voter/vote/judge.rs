@@ -1,7 +1,7 @@
 //! Decides this observer's vote, from its own evidence only.
 //!
-//! It approves exactly if it computes the proposal's plan and its own fresh measurement meets the
-//! kind's preconditions. Otherwise it abstains and checks again while the proposal is open, because
+//! It approves exactly if it computes the proposal's plan, has a [`Ground`] for the action, and its own
+//! fresh measurement meets the kind's preconditions. Otherwise it abstains and checks again while the proposal is open, because
 //! a rejection could not be withdrawn once its probes agree.
 
 use quorate_attest::history::{History, judge_proposal};
@@ -104,8 +104,23 @@ pub enum Ballot {
     /// target's own agents in this cluster, with the keys they have now. Or if the agent's
     /// [`EvidenceCheck`](crate::adapters::EvidenceCheck) proves an offence.
     ByEvidence(Vec<Accused>),
-    /// Approve exactly if the adapter's own preconditions hold.
-    ByAdapter(Box<Action>),
+    /// Approve if there is a ground for the action, and the adapter's own preconditions hold.
+    ByAdapter(Box<Action>, Ground),
+}
+
+/// The reason for an action that this agent knows before it asks its adapter.
+///
+/// A precondition only says that an action is possible. An approval says that it is needed, so it takes a
+/// measured fault, or an operator's request for a built-in action that loses nothing (*authority*).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ground {
+    /// This agent has measured the fault that the action remedies.
+    Fault,
+    /// Enough for a built-in action, whose preconditions measure that it is needed or harmless. Nothing
+    /// is known of what a user's own program does.
+    BuiltInOnly,
+    /// None. Only a finding of the adapter can give one.
+    None,
 }
 
 impl VoteContext<'_> {
@@ -150,7 +165,35 @@ impl VoteContext<'_> {
                 }
                 Ok(Ballot::Approve)
             }
-            (_, _) => Ok(Ballot::ByAdapter(Box::new(action))),
+            (_, _) => Ok(Ballot::ByAdapter(Box::new(action), self.ground(proposal))),
+        }
+    }
+
+    fn ground(&self, proposal: &Proposal) -> Ground {
+        let (charter, kind) = (self.history.charter(), proposal.kind);
+        let is_step = matches!(Rung::of(proposal), Ok(Some(_)));
+        let is_suspected = proposal.target_member().is_some_and(|member| {
+            matches!(self.liveness.view(&member, self.now), MemberView::Suspected(_))
+        });
+        let is_final = kind.class() == Class::Irreversible;
+        // The rules check a declaration's silence, and a ban's evidence is verified. Under version 4 the
+        // operators cannot decide an irreversible action without the agents.
+        if is_step && (is_suspected || self.is_signalled(proposal))
+            || matches!(kind, Kind::DeclareDead | Kind::BanPeer)
+            || is_final && !charter.is_v5()
+            || mutant::is("precondition-is-a-fault")
+        {
+            return Ground::Fault;
+        }
+        // A built-in view change needs a stall, and a failover a fenced or silent primary.
+        let checks_fault = matches!(kind, Kind::ForceViewChange | Kind::Failover);
+        let goes_on = is_step && self.history.incident(self.cluster, &proposal.incident).is_some();
+        let is_harmless =
+            kind.class() == Class::Local || !is_final && self.is_operators_wish(proposal);
+        if is_suspected || checks_fault || goes_on || is_harmless {
+            Ground::BuiltInOnly
+        } else {
+            Ground::None
         }
     }
 
@@ -365,7 +408,7 @@ impl VoteContext<'_> {
     }
 
     /// Approves an operator's planned restart if the member is failing anyway, or if a majority answers
-    /// without it. Version 1 would decide before the operator has voted, so there only operators vote.
+    /// without it.
     fn planned_restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
         let charter = self.history.charter();
         if charter.operators_to_adopt(proposal).is_some() {
@@ -373,14 +416,9 @@ impl VoteContext<'_> {
             return Err(Abstains::NotInForce { why: why.into() });
         }
         let is_wanted = self.is_operators_wish(proposal) || self.is_signalled(proposal);
-        if charter.has_parties() && !is_wanted {
-            let why = "observers approve a planned restart only for the member's own operator or on \
-                       a measured signal";
-            return Err(Abstains::NotInForce { why: why.into() });
-        }
-        if !charter.is_v2() || !is_wanted {
-            let why = "observers approve a planned restart only for an operator or on a measured \
-                       signal, under rules version 2";
+        if !is_wanted {
+            let why = "observers approve a planned restart only for an operator of the member or on a \
+                       measured signal";
             return Err(Abstains::NotInForce { why: why.into() });
         }
         let dead = self.history.tombstoned(self.cluster);
@@ -410,8 +448,7 @@ impl VoteContext<'_> {
     fn reports_own_hang(&self, proposal: &Proposal) -> bool {
         let charter = self.history.charter();
         let proposer = charter.agent(&proposal.proposer);
-        charter.is_v4()
-            && proposal.kind == Kind::Restart
+        proposal.kind == Kind::Restart
             && proposal.single(HUNG_PARAM).is_some()
             && proposal.params(CRASHED_PARAM).next().is_none()
             && proposer.is_some_and(|line| proposal.target_member().as_ref() == Some(&line.member))

@@ -296,6 +296,10 @@ impl Adapter for ExecAdapter {
         Description { system, kinds: self.kinds.clone(), judges, gaps }
     }
 
+    fn is_built_in(&self) -> bool {
+        false
+    }
+
     fn goes_on(&self, _kind: Kind) -> bool {
         self.caller.goes_on()
     }

@@ -218,6 +218,10 @@ impl Adapter for StartAlone {
         self.program.describe()
     }
 
+    fn is_built_in(&self) -> bool {
+        false
+    }
+
     fn roles(&self) -> Roles<'_> {
         let starts = (!self.starts.is_empty()).then_some::<&dyn Starts>(self);
         Roles { starts, ..self.program.roles() }
