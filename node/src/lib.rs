@@ -58,13 +58,3 @@ pub mod voter;
 
 pub use app::{Agent, AgentError, Running};
 pub use config::{Config, ConfigError};
-
-// Released paths.
-pub use action::{plan, witness};
-pub use execute::{record, report, undo, work};
-pub use gate::stopper;
-pub use host::{clock, hold};
-pub use journal::fence;
-pub use log::{link, quorum, tail, trust};
-pub use probe::detect;
-pub use voter::{monitor as watchman, observe, vote};

@@ -14,7 +14,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::plan::plan;
+use quorate_node::action::plan::plan;
 use quorate_platform::key_file;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};

@@ -133,8 +133,7 @@ const SYSTEMS: &[(&str, &str)] = &[
 const MAY_NAME_A_SYSTEM: &[&str] = &[
     // The list of profiles.
     "node/src/systems/mod.rs",
-    // Released types with a variant or a field for one system.
-    "node/src/systems/released.rs",
+    // `init` has flags for one system's validators.
     "node/src/profile/member.rs",
     // Wire protocols, which a member of any cluster may speak, and their URL schemes.
     "node/src/probe/",
@@ -341,12 +340,6 @@ fn names_from_the_root(text: &str, depth: usize) -> BTreeSet<String> {
     names
 }
 
-/// Reads a source file without the lines from `comment` to the next empty one.
-fn without_paragraph(path: &Path, comment: &str) -> String {
-    let text = std::fs::read_to_string(path).expect("source");
-    text.split("\n\n").filter(|lines| !lines.starts_with(comment)).collect::<Vec<_>>().join("\n\n")
-}
-
 #[test]
 fn modules_import_only_from_lower_layers() {
     let sample = "use crate::{a::{x, y}, b};\nuse super::super::c; // crate::d\nuse super::e;";
@@ -367,7 +360,7 @@ fn modules_import_only_from_lower_layers() {
                 wrong.push(format!("{folder}/{file}: add `{}` to LAYERS", module[0]));
                 continue;
             };
-            let text = without_paragraph(&path, "// Released paths of a higher layer.");
+            let text = std::fs::read_to_string(&path).expect("source");
             for name in names_from_the_root(&text, module.len()) {
                 if !layers[..=layer].contains(&name.as_str()) {
                     wrong.push(format!("{folder}/{file}: `crate::{name}` is not a lower layer"));
@@ -414,8 +407,8 @@ fn no_system_imports_another() {
         let file = path.strip_prefix(&folder).expect("inside").to_string_lossy();
         let module: Vec<&str> =
             file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
-        // These two belong to no system.
-        if matches!(module[..], ["directory" | "released"]) {
+        // It belongs to no system.
+        if module == ["directory"] {
             continue;
         }
         let is_listed = module[0] == "mod" || SYSTEMS.iter().any(|(name, _)| *name == module[0]);
@@ -440,7 +433,7 @@ fn has_name(code: &str, name: &str) -> bool {
     })
 }
 
-/// Comments, unit tests, released paths and the examples in `--help` may name any system.
+/// Comments, unit tests and the examples in `--help` may name any system.
 #[test]
 fn a_system_is_named_only_in_its_own_module() {
     assert!(has_name("is_neo", "neo") && has_name("OldNeoGo", "neo") && !has_name("OneOf", "neo"));
@@ -454,7 +447,7 @@ fn a_system_is_named_only_in_its_own_module() {
         if !is_product || MAY_NAME_A_SYSTEM.iter().any(|place| file.starts_with(place)) {
             continue;
         }
-        let text = without_paragraph(&path, "// Released paths");
+        let text = std::fs::read_to_string(&path).expect("source");
         let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
         let mut parts = product.split("after_help = \"");
         let first = parts.next().into_iter();

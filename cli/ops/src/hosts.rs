@@ -7,7 +7,7 @@ use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::incarnation::Release;
 use quorate_attest::signed::Signed;
 use quorate_node::gate::ask_confirmations;
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_proto::pb::v1::{HostReport, HostStatus};
 use serde::Serialize;
 

@@ -18,7 +18,7 @@ pub mod successor;
 
 use quorate_attest::id::ProposalId;
 use quorate_attest::text::Statement;
-use quorate_node::vote::Abstention;
+use quorate_node::voter::vote::Abstention;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     GetProposalRequest, ListFactsRequest, ListProposalsRequest, ListProposalsResponse, Proposal,

@@ -12,11 +12,11 @@ use clap::Args;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{
     Allowed, Closed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
 };
+use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use quorate_node::systems;
 use quorate_node::systems::system_file::{FileStart, StartRefused};

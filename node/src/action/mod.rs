@@ -181,9 +181,6 @@ pub enum ConditionResult {
     Unknown,
 }
 
-// Released names.
-pub use self::ConditionResult as Held;
-
 /// A prepared action: plan, witness and preconditions. Preparing has no effect on the target.
 ///
 /// It is journalled, so that after a crash the effect is verified against the original witness.

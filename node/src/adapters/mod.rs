@@ -22,12 +22,3 @@ pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKi
 pub use crate::remediations::restart::process::ProcessAdapter;
 pub use crate::toolkit::table::{AdapterConfigError, Site, Table};
 pub use crate::toolkit::undo_timer::run_undo_timer;
-
-// Released paths.
-pub use crate::action::{
-    Action, Adapter, Carrier, ConditionResult, Description, Execution, Finding, Held, Observation,
-    Order, Parameter, Parameters, Precondition, PrepareRefused, Prepared, Verdict,
-};
-pub use crate::host::{Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker};
-pub use crate::systems::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
-pub use crate::systems::neo::NeoGoConfig;

@@ -50,9 +50,6 @@ pub struct OutcomeTexts {
     pub notes: Vec<String>,
 }
 
-// Released names.
-pub use self::OutcomeTexts as Told;
-
 impl Outcome {
     /// Returns the outcome of an action that was never started.
     #[must_use]

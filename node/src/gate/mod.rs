@@ -44,9 +44,3 @@ pub use self::keeper::{Gatekeeper, GatekeeperContext, GatekeeperHalt};
 pub use self::launch::{alone_launch, check_not_alone, join_only};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};
-
-// Released paths.
-pub use self::keeper::GatekeeperContext as Desk;
-pub use crate::action::{Armed, Carried, NotOffered, Permission, Permits};
-pub use crate::host::{Boot, Contents, GateConfig, Place, Starting};
-pub use crate::remediations::declare::readmit::ReadmitAdapter;

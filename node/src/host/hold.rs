@@ -161,9 +161,6 @@ pub struct StopDelivery {
     pub by: usize,
 }
 
-// Released names.
-pub use self::StopDelivery as Told;
-
 /// Returns the member's newest re-admission.
 #[must_use]
 pub fn readmission(history: &History, of: &ClusterId, member: &MemberId) -> Option<FencingToken> {

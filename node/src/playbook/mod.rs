@@ -36,9 +36,6 @@ pub use person::{Newest, NotOpen};
 pub use refused::{Place, PlaybookRefused, Why};
 pub use registry::{Answer, Beginning, Lookup, Registry};
 
-// Released names.
-pub use registry::Registry as Shelf;
-
 /// The schema this program reads.
 pub const SCHEMA: u32 = 1;
 

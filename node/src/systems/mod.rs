@@ -4,14 +4,13 @@
 mod bitcoin;
 pub(crate) mod cometbft;
 mod directory;
-pub(crate) mod etcd;
+pub mod etcd;
 mod ledger;
 pub(crate) mod neo;
 mod nostr;
 mod postgres;
 mod qfs;
 mod redis;
-pub mod released;
 pub mod system_file;
 
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::common::adapter::{SOON, configured, order, prepare};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::Adapter;
+use quorate_node::action::Adapter;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;

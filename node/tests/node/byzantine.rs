@@ -6,7 +6,7 @@ use crate::common::stage::Behaviour;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
-use quorate_node::quorum::{Asked, ClaimRefused, Claimed, Declined};
+use quorate_node::log::quorum::{Asked, ClaimRefused, Claimed, Declined};
 
 fn too_late() -> ClaimRefused {
     Asked::from(Declined { reason: "OUTSIDE_WINDOW".into(), message: "too late".into() }).into()

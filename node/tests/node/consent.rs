@@ -18,12 +18,12 @@ use quorate_node::adapters::Adapters;
 use quorate_node::consent::{Consent, Rule};
 use quorate_node::execute::Settled;
 use quorate_node::execute::reapply::{self, Checks};
-use quorate_node::hold::Standstill;
+use quorate_node::execute::undo::{self, Retries};
+use quorate_node::execute::work::Worker;
+use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::host::hold::Standstill;
 use quorate_node::host::{ProcessConfig, Supervisor};
-use quorate_node::stopper::{Brake, Means, Stopper};
-use quorate_node::trust::{Anchor, Trust};
-use quorate_node::undo::{self, Retries};
-use quorate_node::work::Worker;
+use quorate_node::log::trust::{Anchor, Trust};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 

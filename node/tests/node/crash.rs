@@ -19,11 +19,13 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
-use quorate_node::detect::PeerFact;
 use quorate_node::execute::Settled;
-use quorate_node::quorum::{Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Taken};
-use quorate_node::record::Courier;
-use quorate_node::report::{Reporter, Round};
+use quorate_node::execute::record::Uploader;
+use quorate_node::execute::report::{Reporter, Round};
+use quorate_node::log::quorum::{
+    Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Taken,
+};
+use quorate_node::probe::detect::PeerFact;
 use quorate_proto::record::Record;
 
 const DIRECTORY: &str = "QUORATE_TEST_CRASH_DIRECTORY";
@@ -179,7 +181,7 @@ async fn live(directory: &Path, action: Behaviour, point: Option<usize>) {
     assert_eq!(reporter.send_pending().await.expect("a round"), Round::AllDelivered);
     let (records, journal) = (stage.executor.records.clone(), stage.executor.journal.clone());
     let mut courier =
-        Courier::new(name("n1"), records, journal, Arc::clone(&stage.executor.quorum));
+        Uploader::new(name("n1"), records, journal, Arc::clone(&stage.executor.quorum));
     assert_eq!(courier.send_pending().await.expect("a round"), Round::AllDelivered);
     drop((reporter, courier));
     stage.close();

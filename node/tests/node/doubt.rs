@@ -7,7 +7,7 @@ use quorate_attest::merkle::prove_consistency;
 use quorate_attest::number::TreeSize;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::trust::{Anchor, Trust, TrustRefused};
+use quorate_node::log::trust::{Anchor, Trust, TrustRefused};
 
 #[test]
 fn a_cosigned_head_that_its_leaves_do_not_lead_to_stops_the_agent_and_is_kept() {

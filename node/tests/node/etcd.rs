@@ -11,12 +11,18 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{
-    Action, Adapter as _, ConditionResult, EtcdAdapter, EtcdConfig, Order, Precondition,
-    PrepareRefused, Prepared, ProcessConfig, Supervisor,
+use quorate_node::action::plan::plan_of;
+use quorate_node::{
+    action::{
+        Action, Adapter as _, ConditionResult, Order, Precondition, PrepareRefused, Prepared,
+    },
+    host::{ProcessConfig, Supervisor},
+    systems::etcd::{EtcdAdapter, EtcdConfig},
 };
-use quorate_node::gate::{Carried, GateConfig, Permits};
-use quorate_node::plan::plan_of;
+use quorate_node::{
+    action::{Carried, Permits},
+    host::GateConfig,
+};
 use quorate_proto::foreign::etcd as pb;
 use quorate_proto::foreign::etcd::cluster_server::{Cluster, ClusterServer};
 use quorate_proto::foreign::etcd::kv_server::{Kv, KvServer};
@@ -601,7 +607,7 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
     let prepared = Prepared {
         plan: plan_of(&"etcd".parse().expect("a name"), &action),
         action,
-        witness: quorate_node::witness::Witness::default(),
+        witness: quorate_node::action::witness::Witness::default(),
         preconditions: vec![held],
     };
     joiner.clean_up(&prepared).await;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Adapter, Prepared};
+use quorate_node::action::{Action, Adapter, Prepared};
+use quorate_node::action::{Carried, Permits};
 use quorate_node::config::{Config, ConfigError};
-use quorate_node::gate::{Carried, Permits};
 
 use crate::common::adapter::{SOON, action_with, order, try_prepare};
 use crate::common::program::script;

@@ -14,10 +14,10 @@ use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::remediation::Kind;
-use quorate_node::clock::Clock;
 use quorate_node::execute::Settled;
+use quorate_node::execute::report::{Reporter, Round};
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
-use quorate_node::report::{Reporter, Round};
 
 #[tokio::test]
 async fn a_certified_decision_is_claimed_started_verified_and_reported_once() {

@@ -6,7 +6,7 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
 use quorate_node::gate::{AloneRefused, judge_alone};
-use quorate_node::trust::{Anchor, Trust};
+use quorate_node::log::trust::{Anchor, Trust};
 
 use crate::common::test_gate::who;
 use crate::common::world::{World, note_signer};

@@ -8,10 +8,10 @@ use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::Finding;
-use quorate_node::detect::{Agreement, Liveness, Settings};
-use quorate_node::playbook::{Due, Playbook, Shelf};
-use quorate_node::vote::{Abstains, Ballot, Bench};
+use quorate_node::action::Finding;
+use quorate_node::playbook::{Due, Playbook, Registry};
+use quorate_node::probe::detect::{Agreement, Liveness, Settings};
+use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
 
 fn cluster() -> ClusterId {
     CLUSTER.parse().expect("a cluster")
@@ -44,9 +44,9 @@ fn asked(world: &mut World, rung: &Rung, member: &str, executor: &str, more: &[&
     proposal
 }
 
-fn vote(world: &World, shelf: &Shelf, proposal: &Proposal) -> Result<Ballot, Abstains> {
+fn vote(world: &World, shelf: &Registry, proposal: &Proposal) -> Result<Ballot, Abstains> {
     let settings = Settings { failures: 3, freshness: Span::from_secs(15) };
-    let bench = Bench {
+    let bench = VoteContext {
         history: &world.history,
         name: &name("n3"),
         cluster: &cluster(),
@@ -72,7 +72,7 @@ fn due(world: &World, member: &str) -> Rung {
 #[test]
 fn a_finding_selects_the_pinned_playbook_with_its_kind_and_parameters() {
     let world = World::following(&[&playbook()]);
-    let shelf = Shelf::new(vec![playbook()]);
+    let shelf = Registry::new(vec![playbook()]);
     let charter = world.history.charter();
     assert_eq!(Vec::from_iter(shelf.sought(charter, &cluster())), [Kind::ForceViewChange]);
     let answers = |kind, finding: &Finding| {
@@ -96,7 +96,7 @@ fn a_finding_selects_the_pinned_playbook_with_its_kind_and_parameters() {
 #[test]
 fn a_voter_measures_a_finding_and_approves_only_the_playbooks_parameters() {
     let mut world = World::following(&[&playbook()]);
-    let shelf = Shelf::new(vec![playbook()]);
+    let shelf = Registry::new(vec![playbook()]);
     let rung = due(&world, "n1");
     let good = asked(&mut world, &rung, "n1", "n1", &["height 7"]);
     assert!(matches!(vote(&world, &shelf, &good), Ok(Ballot::ByAdapter(..))));
@@ -111,14 +111,14 @@ fn a_voter_measures_a_finding_and_approves_only_the_playbooks_parameters() {
         let answer = vote(&world, &shelf, &proposal);
         assert!(answer.is_err(), "{why}: {answer:?}");
     }
-    let answer = vote(&world, &Shelf::default(), &good);
+    let answer = vote(&world, &Registry::default(), &good);
     assert!(matches!(answer, Err(Abstains::NotDue { .. })), "no such file here: {answer:?}");
 }
 
 #[test]
 fn a_remediation_under_way_at_one_member_blocks_one_at_another() {
     let mut world = World::following(&[&playbook()]);
-    let shelf = Shelf::new(vec![playbook()]);
+    let shelf = Registry::new(vec![playbook()]);
     let rung = due(&world, "n1");
     let first = asked(&mut world, &rung, "n1", "n1", &["height 7"]);
     world.decide(&first, None);

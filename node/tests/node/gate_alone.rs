@@ -224,7 +224,7 @@ fn each_failed_check_of_a_start_alone_has_its_own_reason() {
     let old_view = old.trust().view();
     let judged = judge_alone(&who("n1"), &old_view, &old.certificate(index), None, stale);
     assert_eq!(refused(judged), "head");
-    let nothing = quorate_node::trust::View::default();
+    let nothing = quorate_node::log::trust::View::default();
     let judged = judge_alone(&who("n1"), &nothing, &certificate, None, world.now);
     assert_eq!(refused(judged), "head");
     // Of its own token, and of a higher one.

@@ -147,13 +147,13 @@ async fn a_second_readmission_to_the_same_place_needs_an_empty_directory_too() {
 pub(crate) fn settle(world: &mut World, index: quorate_attest::number::LeafIndex) {
     use quorate_attest::agent_statement::{Answer, Effect};
     let (decision, _) = crate::common::test_gate::decision_at(world, index);
-    let outcome = quorate_node::report::Outcome {
+    let outcome = quorate_node::execute::report::Outcome {
         answer: Answer::Applied,
         effect: Effect::Effective,
         witness: quorate_attest::id::Digest::of(b"witness"),
         after: Some(quorate_attest::id::Digest::of(b"after")),
         started: Some(decision.not_before),
-        told: quorate_node::report::OutcomeTexts::default(),
+        told: quorate_node::execute::report::OutcomeTexts::default(),
     };
     world.now = world.now.max(decision.not_before);
     let agent = decision.proposal.executor[0].clone();

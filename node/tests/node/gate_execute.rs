@@ -12,16 +12,22 @@ use crate::common::world::World;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{
-    Action, Adapter, Adapters, ConditionResult, Description, Execution, Observation, Order,
-    Precondition, PrepareRefused, Prepared, Verdict,
-};
-use quorate_node::clock::Clock;
+use quorate_node::action::plan::Plan;
+use quorate_node::action::witness::Witness;
 use quorate_node::execute::Settled;
-use quorate_node::gate::{Allowed, Desk, Gatekeeper, Permits, Start};
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
-use quorate_node::plan::Plan;
-use quorate_node::witness::Witness;
+use quorate_node::{
+    action::Permits,
+    gate::{Allowed, Gatekeeper, GatekeeperContext, Start},
+};
+use quorate_node::{
+    action::{
+        Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
+        PrepareRefused, Prepared, Verdict,
+    },
+    adapters::Adapters,
+};
 use tokio_util::sync::CancellationToken;
 
 /// An adapter as a system with a survivor has it: it offers, and starts the member behind its gate.
@@ -128,7 +134,7 @@ impl Machine {
         let mut stage = Stage::new(directory, world, Behaviour::Works, Arc::new(stand_in.clone()));
         let gate = Arc::new(TestGate::new(world, "n1", ""));
         let now = world.now;
-        let desk = Desk {
+        let desk = GatekeeperContext {
             who: who("n1"),
             journal: stage.executor.journal.clone(),
             permits: stage.executor.permits.clone(),

@@ -8,11 +8,14 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Order, PrepareRefused};
+use quorate_node::action::plan::plan_of;
+use quorate_node::action::{Action, Order, PrepareRefused};
 use quorate_node::config::Config;
-use quorate_node::gate::{Permits, Refusal, join_only};
-use quorate_node::host::launch::{EtcdSettings, Launch};
-use quorate_node::plan::plan_of;
+use quorate_node::{
+    action::Permits,
+    gate::{Refusal, join_only},
+};
+use quorate_node::{host::launch::Launch, systems::etcd::settings::EtcdSettings};
 use tokio_util::sync::CancellationToken;
 
 use crate::common::test_gate::{GateMode, TestGate, decision_at};

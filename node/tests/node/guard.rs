@@ -10,7 +10,7 @@ use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, TreeSize};
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 
 fn vote(tag: &str, verdict: Verdict) -> Vote {
     Vote {

@@ -8,9 +8,9 @@ use crate::common::stage::open_journal;
 use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
-use quorate_node::hold::{Hold, Stage, Standstill, StopDelivery};
+use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::host::hold::{Hold, Stage, Standstill, StopDelivery};
 use quorate_node::journal::JournalHandle;
-use quorate_node::stopper::{Brake, Means, Stopper};
 use tokio::sync::watch;
 
 struct HoldRig {

@@ -11,11 +11,11 @@ use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::execute::Settled;
 use quorate_node::gate::Refusal;
-use quorate_node::trust::{Anchor, Trust};
+use quorate_node::host::clock::Clock;
+use quorate_node::log::trust::{Anchor, Trust};
 use tempfile::TempDir;
 
 use crate::common::program::script;

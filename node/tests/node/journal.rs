@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::common::{PROCESS, entry, instance, leaf, owner, prepared, proposal, time, token};
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
-use quorate_node::fence::{Admission, FenceRefused, Fenced, admit};
+use quorate_node::journal::fence::{Admission, FenceRefused, Fenced, admit};
 use quorate_node::journal::{
     Accused, ArmedUndo, Delivery, Entry, Journal, JournalError, JournalFault, Owner, Phase, Pinned,
     StepRefused, Tombstone,

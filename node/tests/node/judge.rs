@@ -6,11 +6,11 @@ use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::detect::{Agreement, Liveness, Settings};
 use quorate_node::journal::Accused;
-use quorate_node::playbook::Shelf;
+use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
-use quorate_node::vote::{Abstains, Ballot, Bench};
+use quorate_node::probe::detect::{Agreement, Liveness, Settings};
+use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
 
 const SETTINGS: Settings = Settings { failures: 3, freshness: Span::from_millis(15_000) };
 
@@ -43,14 +43,14 @@ fn judge(
     let (name, cluster): (KeyName, _) = (name(by), CLUSTER.parse().expect("a cluster"));
     let liveness = seen(world, readings);
     let history = &world.history;
-    let bench = Bench {
+    let bench = VoteContext {
         history,
         name: &name,
         cluster: &cluster,
         liveness: &liveness,
         agreement: &Agreement::default(),
         freshness: SETTINGS.freshness,
-        shelf: &Shelf::default(),
+        shelf: &Registry::default(),
         now: world.now,
     };
     bench.judge(proposal)

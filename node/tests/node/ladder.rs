@@ -12,10 +12,10 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
-use quorate_node::detect::{Agreement, Liveness, PeerFact, Settings, Suspicion};
-use quorate_node::playbook::{Due, Lookup, Playbook, Shelf};
+use quorate_node::playbook::{Due, Lookup, Playbook, Registry};
 use quorate_node::probe::Reading;
-use quorate_node::vote::{Abstains, Ballot, Bench};
+use quorate_node::probe::detect::{Agreement, Liveness, PeerFact, Settings, Suspicion};
+use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
 
 const SHIPPED: &str = include_str!("../../../deploy/playbooks/s35-node-crash.toml");
 const FRESHNESS: Span = Span::from_secs(15);
@@ -100,7 +100,7 @@ fn a_running_attempt_is_waited_for() {
 /// What observer n1 votes, when it and `others` see n4 down.
 fn vote(
     world: &World,
-    shelf: &Shelf,
+    shelf: &Registry,
     others: &[&str],
     proposal: &Proposal,
 ) -> Result<Ballot, Abstains> {
@@ -116,7 +116,7 @@ fn vote(
     }
     let (cluster, _) = place();
     let own: KeyName = name("n1");
-    let bench = Bench {
+    let bench = VoteContext {
         history: &world.history,
         name: &own,
         cluster: &cluster,
@@ -133,7 +133,7 @@ fn vote(
 fn an_observer_approves_the_attempt_that_is_due_and_nothing_beside_it() {
     let playbook = playbook();
     let mut world = World::following(&[&playbook]);
-    let shelf = Shelf::new(vec![playbook.clone()]);
+    let shelf = Registry::new(vec![playbook.clone()]);
     let Due::Attempt { rung, .. } = due(&playbook, &world) else { panic!("the first is due") };
     let good = asked(&mut world, &rung, "s35-n4-1");
     assert_eq!(vote(&world, &shelf, &["n2"], &good), Ok(Ballot::Approve));
@@ -141,7 +141,7 @@ fn an_observer_approves_the_attempt_that_is_due_and_nothing_beside_it() {
         assert!(matches!(answer, Err(Abstains::NotDue { .. })), "{why}: {answer:?}");
     };
     not_due(vote(&world, &shelf, &[], &good), "nobody else sees it, the playbook wants two");
-    not_due(vote(&world, &Shelf::default(), &["n2"], &good), "this agent has no such file");
+    not_due(vote(&world, &Registry::default(), &["n2"], &good), "this agent has no such file");
     for (why, wrong) in [
         ("another attempt", Rung { attempt: 2, ..rung.clone() }),
         ("more attempts", Rung { attempts: 10, ..rung.clone() }),
@@ -174,14 +174,14 @@ fn suspicion() -> Suspicion {
     Suspicion { member, reading: Reading::Down, since: time(0), failures: 3 }
 }
 
-fn looked_up<'s>(shelf: &'s Shelf, world: &World) -> Lookup<'s> {
+fn looked_up<'s>(shelf: &'s Registry, world: &World) -> Lookup<'s> {
     let cluster: ClusterId = CLUSTER.parse().expect("a name");
     shelf.for_member(world.history.charter(), &cluster, &suspicion())
 }
 
 #[test]
 fn an_unpinned_playbook_is_ignored() {
-    let shelf = Shelf::new(vec![playbook()]);
+    let shelf = Registry::new(vec![playbook()]);
     assert!(matches!(looked_up(&shelf, &World::new()), Lookup::Unanswered));
 }
 
@@ -189,7 +189,7 @@ fn an_unpinned_playbook_is_ignored() {
 fn a_missing_pinned_playbook_blocks_agents_proposals_but_not_operators() {
     let pinned = playbook();
     let mut world = World::following(&[&pinned]);
-    let empty = Shelf::default();
+    let empty = Registry::default();
     assert!(matches!(looked_up(&empty, &world), Lookup::Unknown(id) if id == pinned.id));
     let mut plain = world.proposal(Kind::Restart, "member:n4", &["n4"], &[]);
     assert_eq!(vote(&world, &empty, &["n2"], &plain), Ok(Ballot::Approve), "ana's");
@@ -204,7 +204,7 @@ fn an_automatic_playbook_takes_precedence_over_a_manual_one() {
     let people =
         text.replace("\"s35\"", "\"s13\"").replace("automatic = true", "automatic = false");
     let (people, own) = (Playbook::parse(&people).expect("it reads"), playbook());
-    let both = Shelf::new(vec![people.clone(), own.clone()]);
+    let both = Registry::new(vec![people.clone(), own.clone()]);
     let answer = |world: &World| match looked_up(&both, world) {
         Lookup::Answered(answer) => Some(answer.playbook.id.to_string()),
         Lookup::Unanswered | Lookup::Unknown(_) => None,
@@ -219,7 +219,7 @@ fn an_observer_approves_an_operators_step_only_in_turn_and_as_pinned() {
     let text = text.replace("automatic = true", "automatic = false\nneeds = [\"ticket\"]");
     let playbook = Playbook::parse(&text).expect("it reads");
     let mut world = World::following(&[&playbook]);
-    let shelf = Shelf::new(vec![playbook.clone()]);
+    let shelf = Registry::new(vec![playbook.clone()]);
     let rung = playbook.open_for_person(0, None).expect("the first step");
     let mut ask = |rung: &Rung, more: &[&str]| {
         let said = playbook.place_of(rung);
@@ -246,6 +246,6 @@ fn an_observer_approves_an_operators_step_only_in_turn_and_as_pinned() {
         let answer = vote(&world, &shelf, &["n2"], &wrong);
         assert!(matches!(answer, Err(Abstains::NotDue { .. })), "{why}: {answer:?}");
     }
-    let without = vote(&world, &Shelf::default(), &["n2"], &good);
+    let without = vote(&world, &Registry::default(), &["n2"], &good);
     assert!(matches!(without, Err(Abstains::NotDue { .. })), "an agent without the file abstains");
 }

@@ -21,14 +21,17 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
 };
-use quorate_node::gate::{Allowed, Boot, Gate, GateConfig, GateState, Means, Refusal};
-use quorate_node::trust::View;
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::host::clock::Clock;
+use quorate_node::log::trust::View;
+use quorate_node::voter::vote::{Guard, GuardError};
+use quorate_node::{
+    gate::{Allowed, Gate, GateState, Means, Refusal},
+    host::{Boot, GateConfig},
+};
 use tokio::sync::watch;
 
 use crate::common::name;

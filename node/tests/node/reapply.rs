@@ -11,10 +11,10 @@ use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::Adapters;
-use quorate_node::clock::Clock;
 use quorate_node::execute::reapply::{self, Checks};
-use quorate_node::trust::{Anchor, Trust};
-use quorate_node::undo::{self, Retries};
+use quorate_node::execute::undo::{self, Retries};
+use quorate_node::host::clock::Clock;
+use quorate_node::log::trust::{Anchor, Trust};
 
 use crate::common::adapter::configured;
 use crate::common::stage::{Behaviour, Stage};

@@ -18,10 +18,10 @@ use quorate_attest::number::Epoch;
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_node::execute::record::Uploader;
+use quorate_node::execute::report::Round;
 use quorate_node::journal::Phase;
 use quorate_node::playbook::Playbook;
-use quorate_node::record::Courier;
-use quorate_node::report::Round;
 use quorate_proto::record::{NOTES_BYTES_MAX, Record};
 
 const SHIPPED: &str = include_str!("../../../deploy/playbooks/s35-node-crash.toml");
@@ -48,10 +48,10 @@ fn kept(action: &DecidedAction) -> Record {
     record
 }
 
-fn courier(action: &DecidedAction) -> Courier {
+fn courier(action: &DecidedAction) -> Uploader {
     let executor = &action.stage.executor;
     let (records, journal) = (executor.records.clone(), executor.journal.clone());
-    Courier::new(name("n1"), records, journal, Arc::clone(&executor.quorum))
+    Uploader::new(name("n1"), records, journal, Arc::clone(&executor.quorum))
 }
 
 async fn told_to(action: &DecidedAction) -> Vec<u64> {

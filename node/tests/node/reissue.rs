@@ -12,8 +12,8 @@ use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::clock::Clock;
 use quorate_node::execute::{Settled, process_nonce};
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
 
 #[tokio::test]

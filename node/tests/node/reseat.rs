@@ -13,8 +13,8 @@ use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::Signed;
-use quorate_node::clock::Clock;
 use quorate_node::execute::Settled;
+use quorate_node::host::clock::Clock;
 
 /// n2 survives; this agent is beside n1, which is dead and gets the seat.
 fn declared() -> (World, LeafIndex) {

@@ -14,11 +14,11 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::remediation::Kind;
-use quorate_node::clock::Clock;
 use quorate_node::execute::Settled;
+use quorate_node::execute::report::Reporter;
+use quorate_node::execute::undo::{self, Retries};
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
-use quorate_node::report::Reporter;
-use quorate_node::undo::{self, Retries};
 
 /// Two operators give decision 1 up.
 fn abandon(world: &mut World) {

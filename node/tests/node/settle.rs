@@ -12,7 +12,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
 use quorate_node::gate::{GateState, Refusal};
 use quorate_node::journal::Pinned;
-use quorate_node::trust::{Accounts, Anchor, Testimony, Trust};
+use quorate_node::log::trust::{Accounts, Anchor, Testimony, Trust};
 
 use crate::common::test_gate::{GateMode, TestGate};
 use crate::common::world::{CLUSTER, World, agent_secret, note_signer};

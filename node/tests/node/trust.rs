@@ -15,7 +15,7 @@ use quorate_attest::number::Epoch;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::trust::{Anchor, Growth, Trust, TrustRefused};
+use quorate_node::log::trust::{Anchor, Growth, Trust, TrustRefused};
 
 fn fed(world: &World, source: u64, trust: &mut Trust) {
     for (index, leaf) in world.leaves.iter().enumerate() {

@@ -17,21 +17,24 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
-use quorate_node::adapters::{
-    Action, Adapter, Adapters, Description, EvidenceCheck, Execution, Observation, Order,
-    PrepareRefused, Prepared, Verdict as Effects,
-};
-use quorate_node::clock::Clock;
+use quorate_node::action::plan::Plan;
 use quorate_node::config::Automation;
-use quorate_node::detect::{PeerFact, Settings};
-use quorate_node::hold::{Standstill, StopDelivery};
+use quorate_node::host::clock::Clock;
+use quorate_node::host::hold::{Standstill, StopDelivery};
 use quorate_node::journal::{Accused, JournalHandle};
-use quorate_node::plan::Plan;
-use quorate_node::playbook::Shelf;
+use quorate_node::log::quorum::{OpenProposal, Stage as ProposalStage};
+use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
-use quorate_node::quorum::{OpenProposal, Stage as ProposalStage};
-use quorate_node::vote::Guard;
-use quorate_node::watchman::{Seen, Watchman};
+use quorate_node::probe::detect::{PeerFact, Settings};
+use quorate_node::voter::monitor::{Monitor, Seen};
+use quorate_node::voter::vote::Guard;
+use quorate_node::{
+    action::{
+        Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared,
+        Verdict as Effects,
+    },
+    adapters::{Adapters, EvidenceCheck},
+};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -89,8 +92,8 @@ fn watchman_verifying(
     let stop = CancellationToken::new();
     let now = world.now;
     let target = Target { effects: directory.path().join("effects"), behaviour: Behaviour::Works };
-    let watchman = Watchman {
-        shelf: Shelf::default(),
+    let watchman = Monitor {
+        shelf: Registry::default(),
         name: name("n1"),
         cluster: CLUSTER.parse().expect("a cluster"),
         member: member("n1"),

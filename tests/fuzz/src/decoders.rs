@@ -22,7 +22,7 @@ use quorate_attest::text::Statement;
 use quorate_attest::tiles::{Tile, read_bundle, write_bundle};
 use quorate_attest::vote::{Veto, Vote};
 use quorate_node::gate::GateState;
-use quorate_node::hold::Hold;
+use quorate_node::host::hold::Hold;
 use quorate_node::journal::{self, Accused, ArmedUndo, Consumed, Pinned};
 use quorate_node::playbook::Playbook;
 use quorate_platform::identity::Identity;

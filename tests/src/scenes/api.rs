@@ -15,10 +15,10 @@ use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use quorate_core::{Body, Outcome, Rejection};
-use quorate_node::detect::PeerFact;
-use quorate_node::quorum::{
+use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
+use quorate_node::probe::detect::PeerFact;
 use tokio::sync::{Mutex, watch};
 
 use super::replicas::Replicas;

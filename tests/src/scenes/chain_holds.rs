@@ -12,14 +12,14 @@ use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_node::config::Automation;
-use quorate_node::detect::Settings;
 use quorate_node::execute::Executor;
 use quorate_node::journal::Accused;
+use quorate_node::log::quorum::{OpenProposal, Stage};
 use quorate_node::playbook::Registry;
 use quorate_node::probe;
-use quorate_node::quorum::{OpenProposal, Stage};
-use quorate_node::vote::Guard;
+use quorate_node::probe::detect::Settings;
 use quorate_node::voter::monitor::{Monitor, Seen};
+use quorate_node::voter::vote::Guard;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 

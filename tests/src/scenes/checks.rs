@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
+use quorate_node::action::Permits;
 use quorate_node::adapters::Adapters;
 use quorate_node::app::open_checks;
 use quorate_node::config::Config;
-use quorate_node::gate::Permits;
 use quorate_node::probe::Fence;
 
 use super::replicas::Replicas;

@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{Action, ConditionResult};
 use quorate_node::adapters::seat_conditions;
-use quorate_node::gate::GateConfig;
+use quorate_node::host::GateConfig;
 
 use super::gates::declare;
 use super::replicas::Replicas;

@@ -7,7 +7,7 @@ use quorate_attest::id::{Digest, JournalInstance, Nonce, ProposalId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, Incarnation};
-use quorate_node::fence::{Admission, Fenced, admit};
+use quorate_node::journal::fence::{Admission, Fenced, admit};
 use quorate_node::journal::{Entry, Journal, Owner, Phase};
 
 use super::checkers::Checkers;

@@ -11,8 +11,12 @@ use quorate_coordinator::signer::floor::HeadFloor;
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
 use quorate_node::execute::{judge_hosts_off, judge_still_off};
-use quorate_node::gate::{GateConfig, Known, Permits, Place, Who, judge_alone, judge_start};
-use quorate_node::trust::{Anchor, Trust};
+use quorate_node::log::trust::{Anchor, Trust};
+use quorate_node::{
+    action::Permits,
+    gate::{Known, Who, judge_alone, judge_start},
+    host::{GateConfig, Place},
+};
 use quorate_world::{CLUSTER, NETWORK, World};
 
 use super::stops::real_time;

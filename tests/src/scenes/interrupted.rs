@@ -9,12 +9,12 @@ use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
+use quorate_node::action::Permits;
 use quorate_node::adapters::Adapters;
-use quorate_node::clock::Clock;
+use quorate_node::execute::record::Records;
 use quorate_node::execute::{Deadlines, Executor, Settled, nonce_under};
-use quorate_node::gate::Permits;
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
-use quorate_node::record::Records;
 use quorate_world::{CLUSTER, World, note_signer};
 use tokio::sync::watch;
 

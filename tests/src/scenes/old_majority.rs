@@ -15,7 +15,7 @@ use quorate_attest::incarnation::{Abort, Release};
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 use quorate_platform::uptime::Uptime;
 use quorate_proto::boot_wait::{HostFile, Wait};
 use tempfile::TempDir;

@@ -6,10 +6,14 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Adapter as _, Adapters, EtcdAdapter, EtcdConfig};
+use quorate_node::action::Permits;
+use quorate_node::action::plan::plan_of;
 use quorate_node::config::Config;
-use quorate_node::gate::Permits;
-use quorate_node::plan::plan_of;
+use quorate_node::{
+    action::{Action, Adapter as _},
+    adapters::Adapters,
+    systems::etcd::{EtcdAdapter, EtcdConfig},
+};
 use tokio::sync::watch;
 
 use super::checks::TABLES;

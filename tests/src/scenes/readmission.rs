@@ -7,10 +7,13 @@ use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Gate, GateConfig, Means, join_only};
-use quorate_node::host::launch::{EtcdSettings, Launch};
+use quorate_node::host::clock::Clock;
+use quorate_node::{
+    gate::{Gate, Means, join_only},
+    host::GateConfig,
+};
+use quorate_node::{host::launch::Launch, systems::etcd::settings::EtcdSettings};
 
 use super::checks::TABLES;
 use super::gates::{declare, learn};

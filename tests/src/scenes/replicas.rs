@@ -16,7 +16,7 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_core::{Body, Command, Ledger, LogId, Machine, Outcome, Rejection};
-use quorate_node::trust::{Anchor, Trust};
+use quorate_node::log::trust::{Anchor, Trust};
 
 use super::checkers::Checkers;
 use crate::invariants::text::Leaf as Text;

@@ -12,8 +12,8 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
 use quorate_attest::vote::Verdict;
 use quorate_core::Ledger;
-use quorate_node::trust::{Accounts, Trust};
-use quorate_node::vote::Guard;
+use quorate_node::log::trust::{Accounts, Trust};
+use quorate_node::voter::vote::Guard;
 use quorate_world::{CLUSTER, World, note_signer};
 
 use super::restored::CLOSED;

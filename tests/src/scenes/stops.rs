@@ -5,9 +5,9 @@ use std::os::fd::OwnedFd;
 use std::process::Command;
 
 use quorate_node::config::Config;
+use quorate_node::gate::stopper::{Brake, Means};
 use quorate_node::host::launch::Launch;
 use quorate_node::host::{ProcessConfig, Supervisor};
-use quorate_node::stopper::{Brake, Means};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 

@@ -4,7 +4,7 @@ use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::incarnation::Release;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::text::Statement as _;
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 
 use super::replicas::Replicas;
 use crate::invariants::Event;

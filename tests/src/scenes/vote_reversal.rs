@@ -5,7 +5,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 
 use super::replicas::Replicas;
 use crate::invariants::Event;

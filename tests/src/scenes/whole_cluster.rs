@@ -18,11 +18,11 @@ use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MemberReader, Observation, Order,
     Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
-use quorate_node::detect::PeerFact;
 use quorate_node::execute::Settled;
+use quorate_node::execute::report::Outcome;
 use quorate_node::journal::JournalHandle;
 use quorate_node::probe;
-use quorate_node::report::Outcome;
+use quorate_node::probe::detect::PeerFact;
 use tokio::sync::watch;
 
 use super::replicas::Replicas;

@@ -6,9 +6,9 @@ use std::fs;
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, Closed, Gate, Means, join_only};
+use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
 

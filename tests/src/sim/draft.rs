@@ -6,7 +6,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::plan::plan;
+use quorate_node::action::plan::plan;
 
 use super::genesis::{Genesis, cluster};
 

@@ -4,6 +4,3 @@ pub use quorate_node::profile::{
     Access, Auth, BackupStore, Device, Identity, Include, SETUP_FILE, Start, SystemMember,
     Validator,
 };
-
-// Released paths.
-pub use quorate_node::systems::released::{QFS_PLAYBOOKS, System, qfs};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 use quorate_proto::cost::Cost;
 use quorate_proto::pb::v1 as pb;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::incarnation::Release;
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 use quorate_proto::shell;
 
 use super::confirm::{Danger, Question, confirm_ungated};

@@ -6,7 +6,7 @@ use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Veto, Vote};
-use quorate_node::vote::GuardError;
+use quorate_node::voter::vote::GuardError;
 use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, SubmitVoteRequest};

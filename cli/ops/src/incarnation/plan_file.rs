@@ -16,7 +16,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_core::Ledger;
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_platform::file::{self, Replace};
 use serde::{Deserialize, Serialize};
 

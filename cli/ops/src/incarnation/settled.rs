@@ -14,7 +14,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_node::log::trust::{Accounts, Replay};
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 
 use super::collection::Log;
 use super::host::refused;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::id::KeyName;
-use quorate_node::observe::STOPPED_FACT;
+use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Action, AgentState, ClusterStatus, GetStatusRequest};
 

@@ -7,7 +7,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{OpenProposalRequest, ProposalState, SubmitVoteRequest};
 use quorate_proto::shell;

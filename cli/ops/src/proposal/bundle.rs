@@ -25,7 +25,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_node::execute::preflight::left_behind;
 use quorate_node::systems;
-use quorate_node::vote::Guard;
+use quorate_node::voter::vote::Guard;
 use quorate_proto::cost::UNIT_CHECK;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, SubmitOverrideRequest};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
-use quorate_node::observe::PLACE_FACT;
 use quorate_node::systems;
+use quorate_node::voter::observe::PLACE_FACT;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;

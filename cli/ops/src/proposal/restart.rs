@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, MemberId, Sentence};
 use quorate_attest::proposal::PLANNED_PARAM;
 use quorate_attest::remediation::Kind;
-use quorate_node::observe::STOPPED_FACT;
+use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::pb::v1::{GetStatusRequest, MemberState, MemberStatus};
 
 use crate::failure::Failure;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_node::config::Config;
-use quorate_node::vote::{GUARD_DIR, Guard, GuardError};
+use quorate_node::voter::vote::{GUARD_DIR, Guard, GuardError};
 use quorate_platform::{file, key_file};
 
 use crate::failure::{Failure, LocalReason, chain};

@@ -7,10 +7,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
 use quorate_node::gate::Gate;
+use quorate_node::host::clock::Clock;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::arm;

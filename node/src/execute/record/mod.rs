@@ -31,9 +31,6 @@ pub use self::uploader::{Uploader, UploaderHalt, carry};
 use crate::host::{durable, reserve};
 use crate::signal::Timeline;
 
-// Released names.
-pub use self::uploader::{Uploader as Courier, UploaderHalt as CourierHalt};
-
 /// The folder inside the data directory.
 const FOLDER: &str = "evidence";
 /// The suffix of a record that every coordinator has.

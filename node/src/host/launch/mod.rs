@@ -22,9 +22,6 @@ use thiserror::Error;
 
 pub(crate) use self::container::Container;
 
-// Released paths of a higher layer.
-pub use crate::systems::etcd::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
-
 /// The reason why start settings cannot be read or overridden.
 #[derive(Debug, Error)]
 #[allow(missing_docs, reason = "the names describe the variants and fields")]

@@ -65,9 +65,6 @@ pub use self::view::{Alarm, DecisionStatus, Ordered, View};
 use crate::host::clock::Step;
 use crate::journal::Pinned;
 
-// Released names.
-pub use self::view::DecisionStatus as Standing;
-
 /// Sizes whose roots are remembered to compare late heads with.
 const ROOTS_MAX: usize = 4_096;
 

@@ -42,7 +42,7 @@ mod repair;
 mod restart;
 mod restore;
 mod roster;
-pub(crate) mod settings;
+pub mod settings;
 mod snapshot;
 mod store;
 mod survivor;

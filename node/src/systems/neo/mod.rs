@@ -52,7 +52,7 @@ use tokio::time::Instant;
 use self::listener::Listener;
 use self::message::Key;
 use self::neo_go::Files;
-pub use self::neo_go::NeoGoConfig;
+use self::neo_go::NeoGoConfig;
 use self::neo_rs::SavedContext;
 use self::nodes::{Node, NodeConfig, Rpc};
 use self::restart::RestartBy;

@@ -51,9 +51,6 @@ use crate::playbook::Registry;
 use crate::probe::Reading;
 use crate::probe::detect::{Agreement, Change, Liveness, Settings};
 
-// Released names.
-pub use self::{Monitor as Watchman, MonitorHalt as WatchmanHalt};
-
 /// The health monitor and voter.
 #[allow(missing_docs, reason = "the names describe the fields")]
 pub struct Monitor {

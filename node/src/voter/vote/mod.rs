@@ -10,6 +10,3 @@ pub use quorate_platform::guard::{GUARD_DIR, Guard, GuardError};
 pub use self::abstention::Abstention;
 pub(crate) use self::ban::{BanCase, OffenceFile, proven_by_adapter};
 pub use self::judge::{Abstains, Ballot, Ground, VoteContext};
-
-// Released names.
-pub use self::judge::VoteContext as Bench;

@@ -7,13 +7,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{
-    self, Action, Adapter, Order, PrepareRefused, Prepared, ProcessConfig, Site,
-};
+use quorate_node::action::plan::plan_of;
 use quorate_node::config::ProbeConfig;
-use quorate_node::gate::{GateConfig, Permits};
-use quorate_node::plan::plan_of;
 use quorate_node::probe::Probe;
+use quorate_node::{action::Permits, host::GateConfig};
+use quorate_node::{
+    action::{Action, Adapter, Order, PrepareRefused, Prepared},
+    adapters::{self, Site},
+    host::ProcessConfig,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{action, proposal, token};

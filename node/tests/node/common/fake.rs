@@ -6,7 +6,7 @@ use std::sync::Arc;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::Signed;
-use quorate_node::quorum::{Claimed, Quorum as _};
+use quorate_node::log::quorum::{Claimed, Quorum as _};
 use quorate_platform::tls::{ClientAuth, TlsMaterial};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::agents_server::{Agents, AgentsServer};

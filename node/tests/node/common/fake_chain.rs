@@ -10,11 +10,11 @@ use quorate_attest::remediation::Kind;
 use quorate_node::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
+use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
-use quorate_node::adapters::{
+use quorate_node::action::{
     Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared, Verdict,
 };
-use quorate_node::plan::Plan;
 use tokio::sync::watch;
 
 use super::stage::Target;

@@ -6,7 +6,7 @@ use quorate_attest::number::Epoch;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::trust::{Growth, Trust, TrustRefused};
+use quorate_node::log::trust::{Growth, Trust, TrustRefused};
 
 use super::time;
 use super::world::{World, note_signer};

@@ -9,10 +9,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::{Hash, leaf_hash};
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Prepared};
+use quorate_node::action::plan::plan_of;
+use quorate_node::action::witness::{Measure, Witness};
+use quorate_node::action::{Action, Prepared};
 use quorate_node::journal::{Entry, Owner, Phase};
-use quorate_node::plan::plan_of;
-use quorate_node::witness::{Measure, Witness};
 use zeroize::Zeroizing;
 
 /// A process that claims.

@@ -10,10 +10,10 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
-use quorate_node::detect::PeerFact;
-use quorate_node::quorum::{
+use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
+use quorate_node::probe::detect::PeerFact;
 use quorate_proto::record::Record;
 use tokio::sync::Mutex;
 

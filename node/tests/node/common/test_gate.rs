@@ -8,13 +8,14 @@ use quorate_attest::id::KeyName;
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::{FencingToken, LeafIndex};
-use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{
-    Allowed, Carried, Desk, Gate, Gatekeeper, GatekeeperHalt, Means, Permits, Refusal, Who,
-};
+use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Entry, Journal, JournalHandle, Owner};
-use quorate_node::trust::View;
+use quorate_node::log::trust::View;
+use quorate_node::{
+    action::{Carried, Permits},
+    gate::{Allowed, Gate, Gatekeeper, GatekeeperContext, GatekeeperHalt, Means, Refusal, Who},
+};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -95,7 +96,7 @@ impl TestGate {
     }
 
     pub(crate) fn serve(&mut self) {
-        let desk = Desk {
+        let desk = GatekeeperContext {
             who: who(&self.member),
             journal: self.journal.clone(),
             permits: self.permits.clone(),

@@ -7,9 +7,9 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::remediation::Kind;
 use quorate_harness::wait;
-use quorate_node::adapters::{Adapter, ConditionResult, Finding};
+use quorate_node::action::{Adapter, ConditionResult, Finding};
 use quorate_node::config::Config;
-use quorate_node::playbook::{Playbook, Shelf};
+use quorate_node::playbook::{Playbook, Registry};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -102,7 +102,7 @@ async fn a_flood_selects_the_shipped_playbook_and_cites_one_of_its_events() {
     let answers = |text: &str| {
         let playbook = Playbook::parse(text).expect("it ships");
         let world = World::following(&[&playbook]);
-        let (shelf, finding) = (Shelf::new(vec![playbook]), (Kind::BanPeer, &found));
+        let (shelf, finding) = (Registry::new(vec![playbook]), (Kind::BanPeer, &found));
         shelf.for_finding(world.history.charter(), &cluster, finding, world.now).is_some()
     };
     assert!(answers(include_str!("../../../../deploy/playbooks/s29-flood.toml")));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Adapter, ConditionResult};
+use quorate_node::action::{Adapter, ConditionResult};
 use serde_json::{Value, json};
 
 use crate::common::action;

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Adapter as _, Adapters, ConditionResult};
+use quorate_node::{
+    action::{Adapter as _, ConditionResult},
+    adapters::Adapters,
+};
 
 use super::flag_adapter::{FlagAdapter, FlagConfig};
 use super::web::{json, serve};

@@ -3,8 +3,8 @@
 use std::fs;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_node::adapters::{Adapter, Order, Prepared};
-use quorate_node::gate::Permits;
+use quorate_node::action::Permits;
+use quorate_node::action::{Adapter, Order, Prepared};
 
 use super::ledger_dead_cluster::{DeadCluster, RESTS, kept, long, prepared};
 use crate::common::adapter::SOON;

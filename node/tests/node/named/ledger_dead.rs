@@ -8,11 +8,17 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
-use quorate_node::adapters::{Adapters, PrepareRefused, Prepared};
+use quorate_node::action::witness::Measure;
 use quorate_node::execute::{Deadlines, Settled};
-use quorate_node::gate::{Permits, Refusal, Start};
 use quorate_node::journal::Phase;
-use quorate_node::witness::Measure;
+use quorate_node::{
+    action::Permits,
+    gate::{Refusal, Start},
+};
+use quorate_node::{
+    action::{PrepareRefused, Prepared},
+    adapters::Adapters,
+};
 use quorate_proto::foreign::ledger::HealthCheckRequest;
 use quorate_proto::foreign::ledger::health_service_client::HealthServiceClient;
 

@@ -7,9 +7,16 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{self, Action, Adapter, Order, Prepared, Site, process_marker};
 use quorate_node::config::ProbeConfig;
-use quorate_node::gate::{Armed, Carried, GateConfig, Permits};
+use quorate_node::{
+    action::{Action, Adapter, Order, Prepared},
+    adapters::{self, Site},
+    host::process_marker,
+};
+use quorate_node::{
+    action::{Armed, Carried, Permits},
+    host::GateConfig,
+};
 use tokio::sync::Mutex;
 
 use super::ledger::{Key, World};

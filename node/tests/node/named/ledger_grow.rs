@@ -7,10 +7,13 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Adapter, Adapters, Verdict};
-use quorate_node::gate::{GateConfig, Permits};
-use quorate_node::plan::plan_of;
-use quorate_node::witness::Measure;
+use quorate_node::action::plan::plan_of;
+use quorate_node::action::witness::Measure;
+use quorate_node::{action::Permits, host::GateConfig};
+use quorate_node::{
+    action::{Action, Adapter, Verdict},
+    adapters::Adapters,
+};
 
 use super::ledger_dead_cluster::{
     DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,

@@ -15,11 +15,12 @@ use quorate_attest::remediation::Kind;
 use quorate_harness::ports;
 use quorate_harness::process::{read_pid, stat_field, write_executable};
 use quorate_node::action::chain::{Other, OtherState, Others};
-use quorate_node::adapters::{
-    Adapter, ConditionResult, Execution, PrepareRefused, ProcessConfig, Supervisor,
-};
+use quorate_node::action::witness::Measure;
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::witness::Measure;
+use quorate_node::{
+    action::{Adapter, ConditionResult, Execution, PrepareRefused},
+    host::{ProcessConfig, Supervisor},
+};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -207,7 +208,7 @@ async fn told(committed: &str) -> Site {
     site(&answer).await
 }
 
-fn force() -> quorate_node::adapters::Action {
+fn force() -> quorate_node::action::Action {
     action_with(Kind::ForceViewChange, "member:n1", &["height 100"])
 }
 

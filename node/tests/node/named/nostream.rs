@@ -10,9 +10,9 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Adapter, PrepareRefused};
+use quorate_node::action::witness::Measure;
+use quorate_node::action::{Adapter, PrepareRefused};
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::witness::Measure;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
@@ -241,9 +241,9 @@ async fn a_cache_outage_makes_the_list_unreachable_despite_a_healthy_page() {
 async fn prepare_within(
     site: &Site,
     deadline: Duration,
-) -> Result<quorate_node::adapters::Prepared, PrepareRefused> {
+) -> Result<quorate_node::action::Prepared, PrepareRefused> {
     let ban = action(Kind::BanPeer, &target(BANNED));
-    let plan = quorate_node::plan::plan_of(&"nostream".parse().expect("a name"), &ban);
+    let plan = quorate_node::action::plan::plan_of(&"nostream".parse().expect("a name"), &ban);
     site.adapter.prepare(&ban, &plan, deadline).await
 }
 

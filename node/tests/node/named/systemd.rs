@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Adapter, ConditionResult, PrepareRefused};
+use quorate_node::action::{Adapter, ConditionResult, PrepareRefused};
 use quorate_node::gate::Start;
-use quorate_node::stopper::Halted;
+use quorate_node::gate::stopper::Halted;
 use tokio::net::{TcpListener, UnixListener};
 use zbus::connection::Builder;
 use zbus::{Guid, OwnedObjectPath, interface};
@@ -467,7 +467,7 @@ async fn etcd_under_its_unit_is_stopped_copied_and_started_alone_through_its_gat
     assert_eq!(prepared.unmet(), None);
     let token = gate.started(&world, index).await;
     let _armed = gate.permits.arm(gate.carried(&world, index));
-    let order = quorate_node::adapters::Order { token, ..order(Duration::from_secs(30)) };
+    let order = quorate_node::action::Order { token, ..order(Duration::from_secs(30)) };
     let exec_start = async {
         while site.unit.pid.load(SeqCst) < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;

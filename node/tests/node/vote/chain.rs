@@ -5,10 +5,10 @@ use std::sync::Arc;
 use quorate_attest::id::Digest;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_node::action::Adapter;
 use quorate_node::action::chain::{Conflict, ValidatorName};
-use quorate_node::adapters::Adapter;
 use quorate_node::config::Automation;
-use quorate_node::quorum::{OpenProposal, Stage};
+use quorate_node::log::quorum::{OpenProposal, Stage};
 use tempfile::TempDir;
 
 use super::{Watch, watchman_verifying};

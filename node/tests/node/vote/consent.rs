@@ -2,9 +2,9 @@
 
 use quorate_attest::remediation::Kind;
 use quorate_node::config::Automation;
-use quorate_node::detect::PeerFact;
+use quorate_node::log::quorum::{OpenProposal, Stage};
 use quorate_node::probe::Reading::{Down, Up};
-use quorate_node::quorum::{OpenProposal, Stage};
+use quorate_node::probe::detect::PeerFact;
 
 use super::{member, watchman};
 use crate::common::name;

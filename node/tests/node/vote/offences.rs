@@ -5,8 +5,8 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_node::config::Automation;
-use quorate_node::quorum::{OpenProposal, Stage};
-use quorate_node::vote::Abstention;
+use quorate_node::log::quorum::{OpenProposal, Stage};
+use quorate_node::voter::vote::Abstention;
 use tempfile::TempDir;
 
 use super::watchman_verifying;

@@ -8,27 +8,31 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
-use quorate_node::adapters::{Adapter, Adapters};
-use quorate_node::clock::Clock;
 use quorate_node::config::Automation;
-use quorate_node::detect::Settings;
 use quorate_node::execute::preflight::Preflighter;
+use quorate_node::execute::record::Records;
+use quorate_node::execute::report::Reporter;
+use quorate_node::execute::work::{self, Worker};
 use quorate_node::execute::{Deadlines, Executor, nonce_under};
 use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
-use quorate_node::gate::{self, Boot, Gate, GateState, Permits, Refusal, Start};
+use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::host::clock::Clock;
 use quorate_node::host::identity::HostIdentity;
 use quorate_node::journal::{Journal, JournalHandle};
-use quorate_node::link::Link;
+use quorate_node::log::link::Link;
+use quorate_node::log::tail::{TrustKeeper, tail};
+use quorate_node::log::trust::{Anchor, Testimony, Trust, View};
 use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;
-use quorate_node::record::Records;
-use quorate_node::report::Reporter;
-use quorate_node::stopper::{Brake, Means, Stopper};
-use quorate_node::tail::{TrustKeeper, tail};
-use quorate_node::trust::{Anchor, Testimony, Trust, View};
-use quorate_node::vote::Guard;
+use quorate_node::probe::detect::Settings;
 use quorate_node::voter::monitor::{Monitor, Seen};
-use quorate_node::work::{self, Worker};
+use quorate_node::voter::vote::Guard;
+use quorate_node::{action::Adapter, adapters::Adapters};
+use quorate_node::{
+    action::Permits,
+    gate::{self, Gate, GateState, Refusal, Start},
+    host::Boot,
+};
 use quorate_platform::identity::Role;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;

@@ -10,14 +10,21 @@ use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Precondition,
-    PrepareRefused, Prepared, Verdict,
+use quorate_node::action::plan::Plan;
+use quorate_node::action::witness::{Measure, Witness};
+use quorate_node::gate::stopper::Halted;
+use quorate_node::{
+    action::Permits,
+    gate::{Means, Start},
+    host::Place,
 };
-use quorate_node::gate::{Means, Permits, Place, Start};
-use quorate_node::plan::Plan;
-use quorate_node::stopper::Halted;
-use quorate_node::witness::{Measure, Witness};
+use quorate_node::{
+    action::{
+        Action, Adapter, Description, Execution, Observation, Order, Precondition, PrepareRefused,
+        Prepared, Verdict,
+    },
+    adapters::Held,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Step;

@@ -13,9 +13,9 @@ use quorate_attest::id::{JournalInstance, KeyName};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::number::FencingToken;
 use quorate_attest::signed::Signed;
-use quorate_node::gate::GateConfig;
+use quorate_node::host::GateConfig;
 use quorate_node::journal::{Journal, Owner};
-use quorate_node::trust::View;
+use quorate_node::log::trust::View;
 use tokio::sync::watch;
 
 use crate::seed::Seed;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_harness::neo::{Guarded, Options};
+use quorate_node::action::Permits;
 use quorate_node::config::Config;
-use quorate_node::gate::Permits;
 use quorate_tests::{binary, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

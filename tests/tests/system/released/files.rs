@@ -10,7 +10,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Body, Command, Machine};
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_platform::key_file;
 use quorate_store::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};

@@ -10,7 +10,7 @@ use quorate_attest::charter::{Charter, Version};
 use quorate_attest::history::History;
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
-use quorate_node::trust::{Anchor, Trust};
+use quorate_node::log::trust::{Anchor, Trust};
 use quorate_tests::process::Process;
 use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash};
 use quorate_tests::{binary, manual, settings, wait};

@@ -3,7 +3,7 @@
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_platform::key_file;
 
 use crate::released::files::{assert_agent_files_open, machine_of};
