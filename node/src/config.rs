@@ -21,16 +21,15 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use crate::action::Permits;
-use crate::adapters;
 use crate::adapters::{Adapters, EvidenceCheck};
 use crate::host::{GateConfig, ProcessConfig};
+use crate::member::site::Site;
+use crate::member::stop_check::Remains;
 use crate::probe::{Fence, ProbeAddressInvalid};
 use crate::remediations::ban::evidence::EvidenceTable;
 use crate::remediations::restart::process::ProcessAdapter;
-use crate::systems;
-use crate::toolkit::stop_check::Remains;
-use crate::toolkit::table::AgentSettings;
-use crate::toolkit::table::{AdapterConfigError, Site};
+use crate::remediations::table::{AdapterConfigError, AgentSettings};
+use crate::{adapters, systems};
 
 pub use self::member::MemberService;
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};

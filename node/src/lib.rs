@@ -11,12 +11,13 @@
 //! * [`transport`]: connections to members, with TLS and credentials.
 //! * [`probe`]: health checks and failure detection.
 //! * [`action`]: the adapter trait, plans and witnesses.
+//! * `member`: the member's service manager, programs, disks and copies.
 //! * [`playbook`]: which remediations answer an incident, in which order.
 //! * [`journal`]: the durable record of accepted, started and finished orders.
 //! * [`log`]: requests to the coordinators, and verification of their log.
 //! * `consent`: what the host's owner allows.
 //! * `reading`: the members' roles, histories and positions.
-//! * `toolkit`: the parts from which adapters are built.
+//! * `observe`: the state that the agent's tasks and adapters share.
 //! * `remediations`: restarts, bans, failovers and the rest, for any system.
 //! * [`profile`]: what the rest may know about a guarded system.
 //! * [`systems`]: one module for each guarded system, with its profile.
@@ -44,6 +45,8 @@ pub mod gate;
 pub mod host;
 pub mod journal;
 pub mod log;
+mod member;
+mod observe;
 pub mod playbook;
 pub mod probe;
 pub mod profile;
@@ -52,7 +55,6 @@ mod remediations;
 mod signal;
 pub mod systems;
 mod telemetry;
-mod toolkit;
 pub mod transport;
 pub mod voter;
 

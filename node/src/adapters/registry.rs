@@ -9,20 +9,21 @@ use quorate_attest::remediation::{Class, Kind};
 
 use super::Adapters;
 use crate::action::{Adapter, Carrier, Parameters};
+use crate::member::programs::Programs;
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::member::stop_check::Remains;
+use crate::observe::agent_state::AgentState;
+use crate::observe::guarded::GuardedSystems;
+use crate::observe::peers::Peers;
 use crate::profile::Build;
 use crate::remediations::ban::{self, ban_list, nftables};
 use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
 use crate::remediations::restart::{service, systemd};
+use crate::remediations::table::{AdapterConfigError, AgentSettings, Table};
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::guarded::GuardedSystems;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::programs::Programs;
-use crate::toolkit::service::Service;
-use crate::toolkit::stop_check::Remains;
-use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
 
 /// The adapters that name no system, by the name of their table.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
@@ -73,7 +74,7 @@ fn all() -> impl Iterator<Item = (&'static str, Build, Parameters)> {
 /// Returns a warning if a charter's adapter `name` is none that an agent can have.
 #[must_use]
 pub fn unknown_adapter(name: &str) -> Option<String> {
-    let is_known = name == super::carriers::BUILT_IN
+    let is_known = name == super::set::BUILT_IN
         || systems::profile(name).is_some()
         || all().any(|(known, ..)| known == name);
     let file = if systems::system_file::SystemFile::is_shipped(name) { name } else { "FILE" };

@@ -24,11 +24,11 @@ use crate::action::{
 };
 use crate::host::arming;
 use crate::host::launch::Launch;
+use crate::member::programs::file_problem;
+use crate::member::service::{MANAGERS, Manager, Service};
+use crate::member::site::Site;
 use crate::reading::Discard;
 use crate::systems;
-use crate::toolkit::programs::file_problem;
-use crate::toolkit::service::{MANAGERS, Manager, Service};
-use crate::toolkit::table::Site;
 
 const CATCH_UP: &str = "let it catch up; `quorate status` shows its lag and its problem";
 

@@ -10,10 +10,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::host::confirmations::{Check, Standing};
+use crate::observe::agent_state::AgentState;
 use crate::probe::Fence;
 use crate::remediations::failover::PowerProofs;
 use crate::telemetry::Readings;
-use crate::toolkit::agent_state::AgentState;
 
 /// The members that are fenced, each with the digest that a declaration cites.
 pub(super) type Fenced = BTreeMap<MemberId, Digest>;

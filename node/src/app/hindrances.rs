@@ -11,8 +11,8 @@ use crate::adapters::Adapters;
 use crate::config::{Automation, Config};
 use crate::execute::versions::Versions;
 use crate::host::program::Program;
-use crate::toolkit::programs::start_problem;
-use crate::toolkit::undo_timer;
+use crate::member::programs::start_problem;
+use crate::member::undo_timer;
 
 /// Checks that each configured program could start. This call blocks.
 pub(super) fn programs(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {

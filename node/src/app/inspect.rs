@@ -20,7 +20,7 @@ use crate::adapters::Adapters;
 use crate::adapters::rehearsal::{self, Rehearsal};
 use crate::config::Config;
 use crate::log::link::Link;
-use crate::toolkit::table::Site;
+use crate::member::site::Site;
 
 /// The shortest and the longest pause between two inspections. A slow one pauses as long as it ran.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));

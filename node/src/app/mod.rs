@@ -77,8 +77,8 @@ use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
 use crate::probe::Probe;
+use crate::remediations::table::AdapterConfigError;
 use crate::telemetry::Readings;
-use crate::toolkit::table::AdapterConfigError;
 
 /// The reason why an agent did not start, or stopped.
 #[derive(Debug, Error)]

@@ -146,7 +146,7 @@ pub(super) fn stopper(
 ) -> Stopper {
     let brake = Brake::of(config, means(config, adapters)).with_adapters(adapters.clone());
     if !brake.is_there() {
-        let keys = crate::toolkit::service::MANAGERS;
+        let keys = crate::member::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");
     }
     Stopper {

@@ -20,11 +20,11 @@ use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::confirmations::{Check, Standing};
 use crate::log::trust::View;
+use crate::observe::agent_state::AgentState;
+use crate::observe::own_health::Probed;
 use crate::probe::{Examination, Probe, Reading};
 use crate::reading::MemberWatch;
 use crate::telemetry::Readings;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::own_health::Probed;
 use crate::voter::monitor::Seen;
 
 /// For this long after its start, an unconfirmed probe of another member is repeated between its rounds.

@@ -25,7 +25,7 @@ use crate::host::clock::Clock;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
 use crate::host::{GateConfig, ProcessConfig};
-use crate::toolkit::service::Manager;
+use crate::member::service::Manager;
 
 /// The variable that holds a [`Step`] as JSON. Arguments would show its secrets to other users.
 pub const STEP_VARIABLE: &str = "QUORATE_REHEARSAL_STEP";

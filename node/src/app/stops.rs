@@ -13,7 +13,7 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::last_run::{Ending, LastRun};
 use crate::host::{patience, stopped};
-use crate::toolkit::service::Manager;
+use crate::member::service::Manager;
 
 /// The time limit of a question to the member's manager.
 const ASK_MAX: Duration = Duration::from_secs(3);
@@ -50,14 +50,16 @@ impl Stops {
     pub(super) async fn examine(&self) {
         let agent = self.adapters.agent();
         self.end_run().await;
-        let (Some(service), last) = (self.adapters.service(), agent.last_run()) else { return };
+        let (Some(service), last) = (self.adapters.remains.service(), agent.last_run()) else {
+            return;
+        };
         if last == LastRun::Unwatched {
             return;
         }
         let ask = async {
             let ending = service.ending(last).await;
             let is_new = last == LastRun::Rebooted && ending == Ending::NotEnded;
-            (ending, is_new && !self.adapters.is_member_at_gate().await)
+            (ending, is_new && !self.adapters.remains.is_member_at_gate().await)
         };
         let Ok((ending, has_started)) = patience::timeout(ASK_MAX, ask).await else { return };
         let is_stopped = ending == Ending::Stopped && last != LastRun::Rebooted

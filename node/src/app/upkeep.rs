@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::Running;
 use crate::config::Config;
 use crate::host::reserve;
+use crate::member::undo_timer;
 use crate::remediations::host_care::cleans_disks;
-use crate::toolkit::undo_timer;
 
 const EVERY: Duration = Duration::from_secs(5);
 

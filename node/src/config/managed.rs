@@ -5,8 +5,8 @@ use quorate_attest::remediation::Kind;
 use super::Config;
 use crate::action::Permits;
 use crate::host::disk_identity::entries;
+use crate::member::service::{Manager, Service};
 use crate::remediations::data::volume::check_mounted;
-use crate::toolkit::service::{Manager, Service};
 
 /// Returns whether the member's data directory holds only Quorate's files. One that is missing or not
 /// mounted may come back with its data.

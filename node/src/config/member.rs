@@ -1,8 +1,8 @@
 //! Starts a member that something else runs, for commands outside the agent.
 
 use super::Config;
-use crate::toolkit::service::Manager;
-use crate::toolkit::service_commands::{MemberCommands, RunState};
+use crate::member::service::Manager;
+use crate::member::service_commands::{MemberCommands, RunState};
 
 /// The member of `[adapter.service]`.
 #[derive(Debug)]

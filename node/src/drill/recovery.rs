@@ -21,7 +21,7 @@ use crate::host::clock::Clock;
 use crate::host::disk_identity::{entries, resolved};
 use crate::host::durable;
 use crate::host::launch::Launch;
-use crate::toolkit::service::{MANAGERS, Manager, Service};
+use crate::member::service::{MANAGERS, Manager, Service};
 
 const FILE: &str = "rehearsal.state";
 const FIRST_LINE: &str = "quorate-rehearsal-state/v1\n";

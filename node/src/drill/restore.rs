@@ -44,7 +44,7 @@ pub(crate) async fn rehearse_restore(
     let action = Action { kind, target, params };
     let adapter = adapters
         .named_by(system, kind)
-        .map_err(|why| format!("{why}; a restore needs {}", crate::toolkit::service::MANAGERS))?;
+        .map_err(|why| format!("{why}; a restore needs {}", crate::member::service::MANAGERS))?;
     let plan = plan_of(system, &action);
     let prepared = tokio::time::timeout(LIMIT, adapter.prepare(&action, &plan, CALL)).await;
     let prepared = prepared.map_err(|_| "its preflight takes too long; check the store")?;

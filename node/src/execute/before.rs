@@ -32,7 +32,7 @@ impl Executor {
     /// Returns the reading of a disk that is otherwise read only on request, if a restart is due on it.
     async fn read_before_restart(&self, kind: Kind) -> Option<Reading> {
         let opener = self.adapters.disk_opener().filter(|_| kind == Kind::Restart)?;
-        if !self.adapters.is_member_stopped().await {
+        if !self.adapters.remains.is_member_stopped().await {
             return None;
         }
         opener.open_before_start().await;

@@ -13,7 +13,7 @@ use super::{Executor, Halt, Settled, VerifiedDecision};
 use crate::action::Prepared;
 use crate::journal::JournalError;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
-use crate::toolkit::text::list;
+use crate::member::text::list;
 
 /// The cause for which a decision of an earlier incarnation does not start.
 pub(super) const RECOVERED: &str =

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 use super::{Executor, VerifiedDecision};
 use crate::action::{HUNG_PARAM, Measure, Verdict, Witness};
 use crate::log::quorum::Stage;
+use crate::member::service::Run;
+use crate::observe::own_health::needs_restart;
 use crate::probe::Reading;
-use crate::toolkit::own_health::needs_restart;
-use crate::toolkit::service::Run;
 
 /// The time that a process must have run behind its gate before the next member gets the slot.
 const RUNS_FOR: Duration = Duration::from_secs(2);
@@ -62,8 +62,8 @@ impl Executor {
         if !self.starts_crashed(order) || mutant::is("start-replaces-a-process") {
             return None;
         }
-        let has_crashed = match self.adapters.service() {
-            Some(service) => service.has_crashed(self.adapters.agent()).await,
+        let has_crashed = match self.adapters.remains.service() {
+            Some(service) => self.adapters.agent().has_crashed(&service).await,
             None => false,
         };
         (!has_crashed).then_some(
@@ -77,7 +77,7 @@ impl Executor {
     pub(super) async fn make_way(&self, order: &VerifiedDecision) -> Verdict {
         let is_repair =
             self.is_automatic_restart(order) && !order.action.restarts_despite_answers();
-        let Some(service) = self.adapters.service().filter(|_| is_repair) else {
+        let Some(service) = self.adapters.remains.service().filter(|_| is_repair) else {
             return std::future::pending().await;
         };
         let (mut seen, mut since) = (None, Instant::now());

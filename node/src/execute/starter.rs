@@ -286,7 +286,8 @@ impl Starter {
             || last.is_some_and(|(ended, _)| ended.elapsed() < FOLLOW_PAUSE)
             || slot.is_some_and(|slot| slot.executors.contains(name));
         if waits
-            || last.is_some_and(|(_, is_ok)| is_ok) && !self.adapters.is_member_stopped().await
+            || last.is_some_and(|(_, is_ok)| is_ok)
+                && !self.adapters.remains.is_member_stopped().await
             || !self.is_due(history, start).await
             || !self.is_allowed(history, start).await
         {

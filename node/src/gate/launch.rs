@@ -12,10 +12,10 @@ use super::refusal::Refusal;
 use crate::config::Config;
 use crate::host::Place;
 use crate::host::launch::{Launch, LaunchError};
+use crate::member::service_commands;
 use crate::profile::{AloneSetting, Founding, JoinRefused, StartCheck};
 use crate::reading::check_disk;
 use crate::systems;
-use crate::toolkit::service_commands;
 
 /// Returns the start checks of all systems, each with whether this agent has that system's table.
 fn checks(config: &Config) -> impl Iterator<Item = (&'static dyn StartCheck, bool)> {

@@ -28,10 +28,11 @@ pub(crate) use self::start::{AloneSetting, Founding, JoinRefused, StartCheck};
 pub(crate) use self::template::reserve;
 pub use self::template::{Include, SETUP_FILE, SYSTEM_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::remediations::failover::replication::Group;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
+use crate::remediations::table::{AdapterConfigError, AgentSettings, Table};
 
 /// A function that builds an adapter from its table.
 pub(crate) type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;

@@ -1,7 +1,7 @@
 //! The capability `modes`: `halt`, `throttle`, `quiesce` and `resume`, by configured commands.
 //!
 //! A mode is a state of the guarded system that can be switched on and off, such as "read-only". Its
-//! undo is stored before it is switched on, and with `for-ms` an [undo timer](crate::toolkit::undo_timer) ends
+//! undo is stored before it is switched on, and with `for-ms` an [undo timer](crate::member::undo_timer) ends
 //! it. The log refuses `ttl-ms` on these kinds, and its undo would need the agent and a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,10 +19,11 @@ use crate::action::{
     Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::Program;
-use crate::toolkit::named::{OwnTargets, check_name, choose};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::undo_timer::{Undo, UndoFile};
-use crate::toolkit::wait::Wait;
+use crate::member::site::Site;
+use crate::member::undo_timer::{Undo, UndoFile};
+use crate::member::wait::Wait;
+use crate::remediations::named::{OwnTargets, check_name, choose};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 const MODE: &str = "mode";
 const FOR_MS: &str = "for-ms";

@@ -37,8 +37,8 @@ use crate::config::{Config, SignalsConfig};
 use crate::host::clock::Clock;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
+use crate::observe::agent_state::AgentState;
 use crate::playbook::{Criterion, Playbook, PlaybookFile, Registry, Selector, Signals};
-use crate::toolkit::agent_state::AgentState;
 
 /// The time between two rounds.
 const PERIOD: Duration = Duration::from_secs(5);

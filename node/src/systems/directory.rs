@@ -10,7 +10,7 @@ use quorate_attest::mutant;
 
 use crate::host::disk_identity::resolved;
 use crate::host::launch::{Launch, LaunchError};
-use crate::toolkit::service::{Manager, Service};
+use crate::member::service::{Manager, Service};
 
 impl Service {
     /// Checks that the gate will not refuse the start for its data directory. A unit passes, because

@@ -10,12 +10,10 @@ use crate::common::{eventually, proposal};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::witness::Measure;
+use quorate_node::action::{Adapter, ConditionResult};
+use quorate_node::adapters::{ProcessAdapter, kill_orphans};
+use quorate_node::host::ProcessConfig;
 use quorate_node::probe::Probe;
-use quorate_node::{
-    action::{Adapter, ConditionResult},
-    adapters::{ProcessAdapter, kill_orphans},
-    host::ProcessConfig,
-};
 
 const SOON: Duration = Duration::from_secs(5);
 

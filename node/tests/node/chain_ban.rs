@@ -7,8 +7,8 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::number::LeafIndex;
 use quorate_node::adapters::Adapters;
-use quorate_node::execute::Settled;
-use quorate_node::execute::undo::{self, Retries};
+use quorate_node::execute::undo::Retries;
+use quorate_node::execute::{Settled, undo};
 
 use crate::common::decided_action::{DecidedAction, outcome};
 use crate::common::eventually;

@@ -12,17 +12,12 @@ use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::{
-    action::{
-        Action, Adapter as _, ConditionResult, Order, Precondition, PrepareRefused, Prepared,
-    },
-    host::{ProcessConfig, Supervisor},
-    systems::etcd::{EtcdAdapter, EtcdConfig},
+use quorate_node::action::{
+    Action, Adapter as _, Carried, ConditionResult, Order, Permits, Precondition, PrepareRefused,
+    Prepared,
 };
-use quorate_node::{
-    action::{Carried, Permits},
-    host::GateConfig,
-};
+use quorate_node::host::{GateConfig, ProcessConfig, Supervisor};
+use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
 use quorate_proto::foreign::etcd as pb;
 use quorate_proto::foreign::etcd::cluster_server::{Cluster, ClusterServer};
 use quorate_proto::foreign::etcd::kv_server::{Kv, KvServer};

@@ -11,10 +11,8 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::{
-    action::{Adapter, PrepareRefused, Prepared},
-    adapters::{ExecAdapter, ExecConfig},
-};
+use quorate_node::action::{Adapter, PrepareRefused, Prepared};
+use quorate_node::adapters::{ExecAdapter, ExecConfig};
 
 const SOON: Duration = Duration::from_secs(5);
 

@@ -8,8 +8,7 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter, Prepared};
-use quorate_node::action::{Carried, Permits};
+use quorate_node::action::{Action, Adapter, Carried, Permits, Prepared};
 use quorate_node::config::{Config, ConfigError};
 
 use crate::common::adapter::{SOON, action_with, order, try_prepare};

@@ -14,11 +14,9 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_node::gate::{GateState, NotKnown, Refusal, Start};
+use quorate_node::host::Boot;
 use quorate_node::log::trust::{Anchor, Trust, TrustRefused};
-use quorate_node::{
-    gate::{GateState, NotKnown, Refusal, Start},
-    host::Boot,
-};
 
 const MAX_AGE: Span = Span::from_secs(600);
 

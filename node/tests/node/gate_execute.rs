@@ -14,20 +14,15 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::Witness;
+use quorate_node::action::{
+    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
+    Precondition, PrepareRefused, Prepared, Verdict,
+};
+use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
+use quorate_node::gate::{Allowed, Gatekeeper, GatekeeperContext, Start};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
-use quorate_node::{
-    action::Permits,
-    gate::{Allowed, Gatekeeper, GatekeeperContext, Start},
-};
-use quorate_node::{
-    action::{
-        Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
-        PrepareRefused, Prepared, Verdict,
-    },
-    adapters::Adapters,
-};
 use tokio_util::sync::CancellationToken;
 
 /// An adapter as a system with a survivor has it: it offers, and starts the member behind its gate.

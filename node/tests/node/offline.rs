@@ -25,13 +25,11 @@ use quorate_node::config::Config;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
 };
+use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
 use quorate_node::host::clock::Clock;
+use quorate_node::host::{Boot, GateConfig};
 use quorate_node::log::trust::View;
 use quorate_node::voter::vote::{Guard, GuardError};
-use quorate_node::{
-    gate::{Allowed, Gate, GateState, Means, Refusal},
-    host::{Boot, GateConfig},
-};
 use tokio::sync::watch;
 
 use crate::common::name;

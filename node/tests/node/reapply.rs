@@ -12,7 +12,8 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::reapply::{self, Checks};
-use quorate_node::execute::undo::{self, Retries};
+use quorate_node::execute::undo;
+use quorate_node::execute::undo::Retries;
 use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::{Anchor, Trust};
 

@@ -14,9 +14,9 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::remediation::Kind;
-use quorate_node::execute::Settled;
 use quorate_node::execute::report::Reporter;
-use quorate_node::execute::undo::{self, Retries};
+use quorate_node::execute::undo::Retries;
+use quorate_node::execute::{Settled, undo};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
 

@@ -8,12 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_node::action::{Action, Adapter, ConditionResult};
+use quorate_node::adapters::ProcessAdapter;
+use quorate_node::host::{Found, ProcessConfig};
 use quorate_node::probe::{Presence, Probe, Reading};
-use quorate_node::{
-    action::{Action, Adapter, ConditionResult},
-    adapters::ProcessAdapter,
-    host::{Found, ProcessConfig},
-};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;

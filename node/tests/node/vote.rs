@@ -18,6 +18,11 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_node::action::plan::Plan;
+use quorate_node::action::{
+    Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared,
+    Verdict as Effects,
+};
+use quorate_node::adapters::{Adapters, EvidenceCheck};
 use quorate_node::config::Automation;
 use quorate_node::host::clock::Clock;
 use quorate_node::host::hold::{Standstill, StopDelivery};
@@ -28,13 +33,6 @@ use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
 use quorate_node::probe::detect::{PeerFact, Settings};
 use quorate_node::voter::monitor::{Monitor, Seen};
 use quorate_node::voter::vote::Guard;
-use quorate_node::{
-    action::{
-        Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared,
-        Verdict as Effects,
-    },
-    adapters::{Adapters, EvidenceCheck},
-};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 

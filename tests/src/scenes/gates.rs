@@ -6,13 +6,11 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::ClusterId;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
+use quorate_node::gate::{Gate, GateState, Means, Start};
+use quorate_node::host::Boot;
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use quorate_node::log::trust::Trust;
-use quorate_node::{
-    gate::{Gate, GateState, Means, Start},
-    host::Boot,
-};
 
 use super::replicas::Replicas;
 use crate::impostor::Impostor;

@@ -6,14 +6,11 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
 use quorate_node::action::plan::plan_of;
+use quorate_node::action::{Action, Adapter as _, Permits};
+use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
-use quorate_node::{
-    action::{Action, Adapter as _},
-    adapters::Adapters,
-    systems::etcd::{EtcdAdapter, EtcdConfig},
-};
+use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
 use tokio::sync::watch;
 
 use super::checks::TABLES;

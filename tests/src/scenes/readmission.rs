@@ -8,12 +8,11 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
 use quorate_node::config::Config;
+use quorate_node::gate::{Gate, Means, join_only};
+use quorate_node::host::GateConfig;
 use quorate_node::host::clock::Clock;
-use quorate_node::{
-    gate::{Gate, Means, join_only},
-    host::GateConfig,
-};
-use quorate_node::{host::launch::Launch, systems::etcd::settings::EtcdSettings};
+use quorate_node::host::launch::Launch;
+use quorate_node::systems::etcd::settings::EtcdSettings;
 
 use super::checks::TABLES;
 use super::gates::{declare, learn};

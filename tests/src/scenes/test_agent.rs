@@ -8,7 +8,8 @@ use quorate_attest::id::JournalInstance;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
+use quorate_node::action::{Adapter, Permits};
+use quorate_node::adapters::Adapters;
 use quorate_node::consent::Consent;
 use quorate_node::execute::reapply::{Checks, check_next};
 use quorate_node::execute::record::Records;
@@ -18,7 +19,6 @@ use quorate_node::execute::{Deadlines, Executor, Settled, nonce_under};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::log::trust::View;
-use quorate_node::{action::Adapter, adapters::Adapters};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 

@@ -8,13 +8,11 @@ use std::time::Duration;
 
 use quorate_attest::log_time::LogTime;
 use quorate_node::config::Config;
+use quorate_node::gate::{Gate, GateState, Means};
+use quorate_node::host::Boot;
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::Pinned;
 use quorate_node::log::trust::View;
-use quorate_node::{
-    gate::{Gate, GateState, Means},
-    host::Boot,
-};
 use tokio::sync::watch;
 
 use super::environment::EPOCH;

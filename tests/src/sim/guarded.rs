@@ -13,13 +13,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::{Measure, Witness};
-use quorate_node::{
-    action::{
-        Action, Adapter, Description, Execution, Observation, Order, Precondition, PrepareRefused,
-        Prepared, Verdict,
-    },
-    adapters::Held,
+use quorate_node::action::{
+    Action, Adapter, Description, Execution, Observation, Order, Precondition, PrepareRefused,
+    Prepared, Verdict,
 };
+use quorate_node::adapters::Held;
 use tokio::sync::Mutex;
 
 use crate::seed::Seed;

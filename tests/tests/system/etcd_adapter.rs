@@ -8,14 +8,11 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
 use quorate_node::action::plan::plan_of;
+use quorate_node::action::{Action, Adapter as _, Order, Permits, Prepared};
+use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::{
-    action::{Action, Adapter as _, Order, Prepared},
-    host::{ProcessConfig, Supervisor},
-    systems::etcd::{EtcdAdapter, EtcdConfig},
-};
+use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
 use quorate_tests::etcd::{self, Seat, process_of};
 use quorate_tests::process::Process;
 use quorate_tests::scenario::WITHIN;

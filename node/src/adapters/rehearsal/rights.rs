@@ -11,8 +11,8 @@ use super::Rehearsal;
 use crate::action::PREFLIGHT_MAX;
 use crate::action::role::Footprint;
 use crate::adapters::Adapters;
+use crate::member::text::list;
 use crate::systems;
-use crate::toolkit::text::list;
 
 const NAME: &str = "rights";
 

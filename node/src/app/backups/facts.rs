@@ -11,8 +11,8 @@ use tokio::sync::watch;
 
 use crate::log::link::Link;
 use crate::log::trust::View;
+use crate::observe::agent_state::AgentState;
 use crate::remediations::data::{Backups, LogFacts};
-use crate::toolkit::agent_state::AgentState;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 

@@ -10,8 +10,8 @@ use tokio::time::{Instant, timeout};
 use super::RETRY;
 use crate::host::clock::Clock;
 use crate::log::link::Link;
+use crate::observe::agent_state::AgentState;
 use crate::remediations::data::{Backup, BackupError, BackupState, Backups};
-use crate::toolkit::agent_state::AgentState;
 
 /// The interval at which the store is checked for changes by the command line.
 const INTERVAL: Duration = Duration::from_secs(15);

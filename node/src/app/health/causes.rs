@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use crate::adapters::Adapters;
 use crate::host::volume::Volume;
 use crate::host::{certificate, patience};
+use crate::observe::own_health::OwnRead;
 use crate::probe::Probe;
-use crate::toolkit::own_health::OwnRead;
 
 /// The pause between two searches. One may start programs and connect to peers.
 const SEARCH_EVERY: Duration = Duration::from_secs(4);

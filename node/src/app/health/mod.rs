@@ -35,9 +35,9 @@ use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile};
 use crate::host::last_run::LastRun;
 use crate::host::patience;
+use crate::member::service::Manager;
+use crate::observe::own_health::{Inputs, OwnRead, Probed};
 use crate::probe::{Probe, Reading};
-use crate::toolkit::own_health::{Inputs, OwnRead, Probed};
-use crate::toolkit::service::Manager;
 
 /// The longest pause between two looks. A probe that has another result ends it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -238,7 +238,7 @@ impl HealthWatch {
         if condition != MemberCondition::Crashed || self.awaits_cold_start() {
             return None;
         }
-        let was_started = match self.adapters.service()?.manager {
+        let was_started = match self.adapters.remains.service()?.manager {
             Manager::Process(supervisor) => {
                 // A start may begin and end between two looks.
                 let answered = self.adapters.agent().last_run().last_answer();
@@ -260,7 +260,7 @@ impl HealthWatch {
 
     /// Names the member's log, for messages.
     fn log(&self) -> String {
-        let named = self.adapters.service().and_then(|service| match service.manager {
+        let named = self.adapters.remains.service().and_then(|service| match service.manager {
             Manager::Process(it) => Some(it.config().log_file.as_ref()?.display().to_string()),
             Manager::Unit(unit) => Some(format!("`journalctl -u {}`", unit.name)),
             Manager::Commands(_) => None,
@@ -328,7 +328,7 @@ impl HealthWatch {
     /// Returns the state of the member's process, and its id if the manager names one.
     async fn ask_manager(&self, probed: Probed) -> (ProcessState, Option<i32>) {
         let Probed { reading, has_answered, .. } = probed;
-        let (process, main) = match self.adapters.service() {
+        let (process, main) = match self.adapters.remains.service() {
             Some(service) => match service.running().await {
                 Ok(Some(run)) => {
                     let state =

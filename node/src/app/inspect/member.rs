@@ -10,7 +10,7 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::certificate;
 use crate::host::volume::Volume;
-use crate::toolkit::forensic::share_a_volume;
+use crate::member::forensic::share_a_volume;
 
 /// A volume with a smaller share of free space or inodes is a warning.
 const FREE_WARNING_PERCENT: u64 = 10;

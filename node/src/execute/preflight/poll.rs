@@ -23,8 +23,8 @@ use super::{INTERVAL, remember};
 use crate::action::Adapter;
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
+use crate::observe::own_health::OwnRead;
 use crate::reading::{Attempt, Doubt, Memory, Readings, gate_finding};
-use crate::toolkit::own_health::OwnRead;
 
 /// An unchanged reading is signed again after this time, so that every check-in of a quiet agent renews it.
 const RENEW_AFTER: Span = Span::from_millis(1_500);
@@ -193,12 +193,12 @@ impl Poller {
             Ok(Err(why)) => why,
             Err(_) => "the member did not answer in time".to_owned(),
         };
-        let is_stopped = self.adapters.is_member_stopped().await;
+        let is_stopped = self.adapters.remains.is_member_stopped().await;
         // A rebooted survivor waits at its gate, and a recovery needs its position. A system with a
         // cold start is read only once nothing can start its member.
         let is_at_gate = !is_stopped
             && self.adapters.starts().is_none()
-            && self.adapters.is_member_at_gate().await;
+            && self.adapters.remains.is_member_at_gate().await;
         if !is_stopped && !is_at_gate {
             *disk = Disk::Unread;
         } else if !is_acting {

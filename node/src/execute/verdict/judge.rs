@@ -17,10 +17,10 @@ use quorate_attest::wording::DiskProblem;
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Action, Measure, Verdict};
 use crate::log::trust::{Isolation, Succession};
+use crate::member::text::list;
 use crate::probe::{self, detect::Agreement};
 use crate::reading::{Discard, Readings, declared_loss, discards_data};
 use crate::remediations::data::RUN_HISTORY;
-use crate::toolkit::text::list;
 
 /// The time that live agents get to send a reading from after the action.
 const RENEWAL: Duration = Duration::from_secs(4);

@@ -11,8 +11,8 @@ use super::SETTLE;
 use super::baseline::value;
 use crate::action::{Verdict, Witness};
 use crate::execute::{Executor, VerifiedDecision};
+use crate::member::wait::Wait;
 use crate::reading::is_needed;
-use crate::toolkit::wait::Wait;
 
 /// Present in the witness if the chain ran, and could not without the target.
 const CARRIES: &str = "chain.needs-target";

@@ -15,8 +15,8 @@ use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{GateConfig, Place};
+use crate::member::wait::Wait;
 use crate::reading::{Readings, check_disk};
-use crate::toolkit::wait::Wait;
 
 /// The longest delay of a start by one request. It is shorter than a conversation with the agent.
 pub(super) const READ_MAX: Duration = Duration::from_secs(3);

@@ -34,7 +34,7 @@ pub(crate) async fn restart_condition(
     let class = known.classify(&readings.cluster, disk.as_ref());
     let is_sound = matches!(class, DiskClass::Intact | DiskClass::Unread);
     let is_refused =
-        !is_sound && refuses_restart(&known, class, adapters.is_member_stopped().await);
+        !is_sound && refuses_restart(&known, class, adapters.remains.is_member_stopped().await);
     is_refused.then(|| {
         let fault = fault(class, &known, disk.as_ref());
         let why = format!("{fault}; put its own data back, or follow `quorate status`");

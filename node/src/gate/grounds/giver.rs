@@ -18,7 +18,7 @@ use super::{Recalled, StatementReply, StatementRequest, Statements, TlsPeers};
 use crate::host::identity::HostIdentity;
 use crate::host::{GateConfig, Place};
 use crate::log::trust::View;
-use crate::toolkit::agent_state::AgentState;
+use crate::observe::agent_state::AgentState;
 
 /// The part of an agent that gives peer statements. It needs no fresh head.
 #[derive(Clone)]

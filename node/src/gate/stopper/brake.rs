@@ -17,9 +17,9 @@ use crate::action::{Adapter, Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
+use crate::member::service::MANAGERS;
+use crate::member::stop_check::Remains;
 use crate::probe::Probe;
-use crate::toolkit::service::MANAGERS;
-use crate::toolkit::stop_check::Remains;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);

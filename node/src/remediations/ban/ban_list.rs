@@ -13,7 +13,8 @@ use serde::Deserialize;
 
 use super::{BanAdapter, BanList, EntryState, Lists, WriteFailed};
 use crate::action::Adapter;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 /// The member's ban list: the table `[adapter.ban-list]`.

@@ -29,8 +29,8 @@ use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Finding, Measure, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::member::text::list;
+use crate::member::wait::Wait;
 
 const PUBLICATION: &str = "publication";
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);

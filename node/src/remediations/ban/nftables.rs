@@ -18,7 +18,8 @@ use super::WriteFailed;
 use super::address::{AddressBan, Addresses, BlockedAddresses, Blocker, Members, MembersConfig};
 use crate::action::Adapter;
 use crate::host::program::{Program, Stdout};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The chains, named after their hooks, each with the peer's address in a packet.
 const CHAINS: [(&str, &str); 2] = [("prerouting", "saddr"), ("postrouting", "daddr")];

@@ -23,8 +23,8 @@ use super::swap::{Directory, OWN, give_tree, remove_tree};
 use super::system::{System, run};
 use super::{Backup, BackupError, Catalog, Progress, links, volume};
 use crate::host::disk_identity::REPLACING;
-use crate::toolkit::forensic;
-use crate::toolkit::forensic::SPARE_BYTES;
+use crate::member::forensic;
+use crate::member::forensic::SPARE_BYTES;
 
 /// The time limit of a command that only measures.
 const ASK: Duration = Duration::from_secs(10);

@@ -21,10 +21,11 @@ use super::system::System;
 use super::{Backups, Data, Progress};
 use crate::host::disk_identity::resolved;
 use crate::host::program::Program;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::text::list;
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::member::text::list;
+use crate::observe::peers::Peers;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The name of the table.
 pub(crate) const NAME: &str = "data";

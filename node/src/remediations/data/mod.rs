@@ -66,10 +66,11 @@ use crate::action::{
     Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameters,
     PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 #[derive(Debug, Clone)]
 pub(crate) struct Data {

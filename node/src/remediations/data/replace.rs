@@ -21,8 +21,8 @@ use super::swap::Swap;
 use super::{Data, measure};
 use crate::action::{Execution, Interruption, Order, Precondition, Prepared, Verdict, Witness};
 use crate::host::patience;
+use crate::member::service::{MANAGERS, Service};
 use crate::probe;
-use crate::toolkit::service::{MANAGERS, Service};
 
 pub(super) const POLL: Duration = Duration::from_millis(250);
 /// The time limit of one measurement.

@@ -27,7 +27,7 @@ use super::store::{Download, PARTIAL, Store};
 use super::{BackupError, Catalog, Progress, links, volume};
 use crate::action::{Action, Precondition, Preflight};
 use crate::host::join::join_all;
-use crate::toolkit::guarded::GuardedSystems;
+use crate::observe::guarded::GuardedSystems;
 
 const MANIFEST: &str = ".v2.json";
 const MANIFEST_1: &str = ".json";

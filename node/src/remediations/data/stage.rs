@@ -15,8 +15,8 @@ use super::swap::{Swap, give_tree};
 use super::system::run;
 use crate::action::{Order, Prepared};
 use crate::host::OtherData;
-use crate::toolkit::copies::CallerInterest;
-use crate::toolkit::forensic;
+use crate::member::copies::CallerInterest;
+use crate::member::forensic;
 
 pub(super) struct Job<'a> {
     pub(super) request: Request,

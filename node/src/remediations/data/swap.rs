@@ -25,9 +25,9 @@ use quorate_platform::file::{self, sync_directory};
 use crate::action::{Measure, Precondition, Preflight, Witness};
 use crate::host::disk_identity::{self, REPLACING};
 use crate::host::other_data::{IN_BACKUP, OtherData};
-use crate::toolkit::copies::CallerInterest;
-use crate::toolkit::forensic;
-use crate::toolkit::forensic::{SPARE_BYTES, STAGING};
+use crate::member::copies::CallerInterest;
+use crate::member::forensic;
+use crate::member::forensic::{SPARE_BYTES, STAGING};
 
 /// The prefix of Quorate's own files in a data directory.
 pub(super) const OWN: &str = ".quorate-";

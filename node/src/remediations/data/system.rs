@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use crate::action::Snapshots;
 use crate::host::join::join_all;
 use crate::host::program::Program;
-use crate::toolkit::guarded::GuardedSystems;
+use crate::observe::guarded::GuardedSystems;
 
 /// The commands of `[adapter.data]` by key, and the cluster's adapter.
 #[derive(Debug, Clone)]

@@ -10,8 +10,8 @@ use quorate_attest::id::Word;
 use quorate_attest::reading::{Fork, Reading};
 use tokio::sync::watch;
 
+use crate::observe::agent_state::AgentState;
 use crate::reading::BEFORE;
-use crate::toolkit::agent_state::AgentState;
 
 /// The forks that this agent knows. Clones share them.
 #[derive(Debug, Clone, Default)]

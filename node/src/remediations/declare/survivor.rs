@@ -11,10 +11,10 @@ use tokio::time::Instant;
 use crate::action::{
     Action, Execution, Measure, Order, PermitOffers, Precondition, Verdict, Witness,
 };
+use crate::member::copies::Copies;
+use crate::member::service::{MANAGERS, Service};
+use crate::member::wait::Wait;
 use crate::probe::{Presence, Probe};
-use crate::toolkit::copies::Copies;
-use crate::toolkit::service::{MANAGERS, Service};
-use crate::toolkit::wait::Wait;
 
 /// The parameters that list the members which a declaration ends.
 pub(crate) const ENDED: &[&str] = &["dead", "fenced"];

@@ -12,7 +12,8 @@ use serde::Deserialize;
 
 use super::exec::{Caller, ExecAdapter};
 use crate::action::Adapter;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 /// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.

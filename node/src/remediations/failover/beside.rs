@@ -15,7 +15,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, Plan, Preflight, PrepareRefused,
     Prepared, Verdict, fencing,
 };
-use crate::toolkit::agent_state::AgentState;
+use crate::observe::agent_state::AgentState;
 
 /// Both adapters of `isolate-member` and `unisolate-member`.
 #[derive(Debug)]

@@ -12,7 +12,8 @@ use super::replication::{Group, Replication, Status};
 use super::route::{Route, RouteTable};
 use crate::action::{Execution, MemberReader, Order};
 use crate::host::program::Program;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The variable with the member that `status` or `follow` is about.
 const PEER: &str = "QUORATE_PEER";

@@ -15,8 +15,9 @@ use tokio::time::Instant;
 
 use crate::action::Order;
 use crate::host::program::{Output, Program};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
+use crate::member::site::Site;
+use crate::member::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::secret;
 
 /// The default time limit of a `status`.

@@ -11,11 +11,12 @@ use super::device::{Device, DeviceTable, Power};
 use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fencing};
 use crate::host::confirmations::{Check, Standing};
 use crate::log::trust::Isolation;
+use crate::member::site::Site;
+use crate::member::wait::Wait;
+use crate::observe::agent_state::AgentState;
+use crate::observe::peers::Peers;
 use crate::probe::{Presence, Probe, Reading};
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The time limit of one look at a fenced member's address. A host without power never answers.
 const LOOK: Duration = Duration::from_millis(500);

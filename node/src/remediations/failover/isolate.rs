@@ -20,8 +20,8 @@ use crate::action::{
 };
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
-use crate::toolkit::service::Service;
-use crate::toolkit::wait::Wait;
+use crate::member::service::Service;
+use crate::member::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::IsolateMember, Kind::UnisolateMember],

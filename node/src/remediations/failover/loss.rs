@@ -10,7 +10,7 @@ use super::fence::{Fence, POLL};
 use super::replication::Group;
 use super::survey::Survey;
 use crate::log::trust::Succession;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// How long the agent of a stopped primary gets to report its disk.
 const DISK: Duration = Duration::from_secs(10);

@@ -30,8 +30,9 @@ pub(crate) use self::promote::PARAMETERS;
 pub(crate) use self::proof::PowerProofs;
 use self::replication::Group;
 use crate::action::Adapter;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// Builds `[adapter.fence]`. Without a system's `group`, it uses that of `[adapter.failover]`.
 pub(crate) fn build_fence(

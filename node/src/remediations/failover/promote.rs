@@ -24,7 +24,7 @@ use crate::action::{
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::log::trust::Succession;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
 const TO: &str = "the standby to promote; by default the most advanced one";

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::device::{Device, Power};
 use super::fence::Fence;
 use crate::host::confirmations::Check;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The power devices of the other members' hosts.
 #[derive(Debug, Clone)]

@@ -14,8 +14,9 @@ use crate::action::{
     Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::Program;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
+use crate::member::site::Site;
+use crate::member::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 const OLD: &str = "old-key";
 const NEW: &str = "new-key";

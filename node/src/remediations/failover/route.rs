@@ -8,7 +8,8 @@ use serde::Deserialize;
 
 use crate::action::Order;
 use crate::host::program::Program;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The table `route` of `[adapter.failover]` or `[adapter.postgres]`.
 #[derive(Debug, Deserialize)]

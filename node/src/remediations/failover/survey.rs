@@ -11,7 +11,7 @@ use super::fence::{Fence, POLL};
 use super::replication::{Group, Status};
 use crate::action::{Measure, Witness};
 use crate::host::join::join_all;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// How long a primary must have sent nothing to any standby, to count as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);

@@ -8,8 +8,9 @@ use serde::Deserialize;
 use super::{ASK, Change, Remedy};
 use crate::action::{Action, Measure, Order, Precondition, PrepareRefused, Prepared, Witness};
 use crate::host::program::Program;
+use crate::member::site::Site;
 use crate::probe::Probe;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::Access;
 
 const COUNT: &str = "count";

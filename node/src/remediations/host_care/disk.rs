@@ -15,8 +15,9 @@ use super::sweep::{ProtectedPaths, Rule, Selection};
 use super::{Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
 use crate::host::program::Program;
+use crate::member::site::Site;
 use crate::remediations::data;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The most files that a witness names for one rule. Its digest covers all.
 const NAMED_MAX: usize = 20;

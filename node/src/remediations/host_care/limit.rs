@@ -11,8 +11,9 @@ use super::trial::Trial;
 use super::{ASK, Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
 use crate::host::program::Program;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::undo_timer::UndoFile;
+use crate::member::site::Site;
+use crate::member::undo_timer::UndoFile;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const LIMIT: &str = "limit";
 pub(super) const VALUE: &str = "value";

@@ -4,7 +4,7 @@
 //! through a stability window, and harmful if a member that worked before no longer does.
 //!
 //! The plans of these kinds name no rollback, and a broken network could keep its order from
-//! arriving. So a reversible change is made on trial: an [undo timer](crate::toolkit::undo_timer) takes it back
+//! arriving. So a reversible change is made on trial: an [undo timer](crate::member::undo_timer) takes it back
 //! unless the agent confirms it in time.
 
 mod dependency;
@@ -32,11 +32,12 @@ use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::named::{OwnTargets, check_name, choose};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::text::list;
-use crate::toolkit::undo_timer::UndoFile;
-use crate::toolkit::wait::Wait;
+use crate::member::site::Site;
+use crate::member::text::list;
+use crate::member::undo_timer::UndoFile;
+use crate::member::wait::Wait;
+use crate::remediations::named::{OwnTargets, check_name, choose};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::RestartDependency, Kind::CleanDisk, Kind::SetLimits, Kind::RepairNetwork],

@@ -14,10 +14,11 @@ use super::{ASK, Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
 use crate::host::join::join_all;
 use crate::host::program::Program;
+use crate::member::site::Site;
+use crate::member::undo_timer::UndoFile;
+use crate::observe::peers::Peers;
 use crate::probe::Reading;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::undo_timer::UndoFile;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const DIGEST: &str = "rules-digest";
 

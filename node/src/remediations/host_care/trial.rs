@@ -6,7 +6,7 @@ use quorate_attest::agent_statement::Answer;
 
 use crate::action::{Execution, Order};
 use crate::host::program::Program;
-use crate::toolkit::undo_timer::{Undo, UndoFile};
+use crate::member::undo_timer::{Undo, UndoFile};
 
 /// The time limit of an undo after a crash.
 const UNDO: Duration = Duration::from_secs(30);

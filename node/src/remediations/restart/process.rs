@@ -19,9 +19,9 @@ use crate::action::{
 };
 use crate::host::supervisor::KILL_GRACE_MS;
 use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
+use crate::member::startup::{StartWait, Startup};
+use crate::member::stop_check::Remains;
 use crate::probe::{Probe, Reading};
-use crate::toolkit::startup::{StartWait, Startup};
-use crate::toolkit::stop_check::Remains;
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 

@@ -18,12 +18,13 @@ use crate::action::{
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::patience;
+use crate::member::service::Service;
+use crate::member::service_commands::{CommandsConfig, MemberCommands, RunState, TABLE};
+use crate::member::site::Site;
+use crate::member::startup::StartWait;
+use crate::member::wait::Wait;
 use crate::probe::{Probe, Reading};
-use crate::toolkit::service::Service;
-use crate::toolkit::service_commands::{CommandsConfig, MemberCommands, RunState, TABLE};
-use crate::toolkit::startup::StartWait;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 

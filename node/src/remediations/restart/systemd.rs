@@ -22,14 +22,15 @@ use crate::action::{
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::procfs;
+use crate::member::site::Site;
+use crate::member::startup::{StartWait, Startup};
+use crate::member::systemd_bus::{BusFailed, CALL, State, call, connect, reset_failed, within};
+use crate::member::systemd_unit::{MemberUnit, system_bus};
+use crate::member::text::list;
+use crate::member::wait::Wait;
+use crate::observe::agent_state::AgentState;
 use crate::probe::Probe;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::startup::{StartWait, Startup};
-use crate::toolkit::systemd_bus::{BusFailed, CALL, State, call, connect, reset_failed, within};
-use crate::toolkit::systemd_unit::{MemberUnit, system_bus};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&KINDS);
 const KINDS: [Kind; 2] = [Kind::Restart, Kind::RestartDependency];

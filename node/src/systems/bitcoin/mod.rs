@@ -15,11 +15,12 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::action::Adapter;
+use crate::member::site::Site;
 use crate::remediations::ban::WriteFailed;
 use crate::remediations::ban::address::{
     AddressBan, Addresses, BlockedAddresses, Blocker, Members, MembersConfig,
 };
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 /// The table `[adapter.setban]`, without `tls` and `auth`.

@@ -44,11 +44,12 @@ use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
     PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
+use crate::member::site::Site;
+use crate::observe::agent_state::AgentState;
+use crate::observe::peers::Peers;
 use crate::profile::HostPort;
 use crate::remediations::ban::evidence::chain::Protocol as _;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 const PARAMETERS: Parameters = Parameters::none(&[]);

@@ -14,7 +14,7 @@ use super::{CHAIN, CometAdapter, OWN_HEIGHT};
 use crate::action::role::ClusterView as _;
 use crate::action::{Precondition, RestartJudge, Verdict, Witness};
 use crate::host::patience;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The time for one round of questions.

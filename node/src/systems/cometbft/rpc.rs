@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use super::round::Round;
 use crate::host::patience;
+use crate::observe::peers::Peers;
 use crate::probe::json_rpc;
-use crate::toolkit::peers::Peers;
 use crate::transport::HttpAddress;
 
 /// The most validators in one answer.

@@ -23,10 +23,11 @@ use super::{CometAdapter, CometBft};
 use crate::action::chain::{Chain as _, ChainState, Other, OtherState, Others, ValidatorName};
 use crate::action::{MemberReader as _, Permits, RestartJudge as _};
 use crate::host::GateConfig;
+use crate::member::site::Site;
+use crate::observe::guarded::GuardedSystems;
 use crate::probe::ProbeConfig;
 use crate::remediations::ban::evidence::chain::Protocol as _;
-use crate::toolkit::guarded::GuardedSystems;
-use crate::toolkit::table::{AgentSettings, Site, Table};
+use crate::remediations::table::{AgentSettings, Table};
 
 const SOON: Duration = Duration::from_secs(30);
 const MEMBERS: [&str; 4] = ["n1", "n2", "n3", "n4"];
@@ -455,7 +456,7 @@ async fn a_chain_without_empty_blocks_and_a_validator_without_key_or_signing_sta
     let mut stage = Stage::new(&recorded, "").await;
     assert!(stage.adapter.limits(SOON).await[0].fact.contains("signing state"));
     stage.adapter.home = Some(home.path().to_owned());
-    let agent = crate::toolkit::agent_state::AgentState::default();
+    let agent = crate::observe::agent_state::AgentState::default();
     stage.adapter.signing = Arc::new(super::SigningState::new(stage.adapter.home.clone(), agent));
     for folder in ["config", "data"] {
         std::fs::create_dir(home.path().join(folder)).unwrap();

@@ -9,9 +9,10 @@ use serde::Deserialize;
 use super::EtcdAdapter;
 use super::etcdctl::Etcdctl;
 use crate::action::Adapter;
+use crate::member::service::Service;
+use crate::member::site::Site;
 use crate::remediations::declare::lineage::Lineage;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// One etcd member and the addresses of its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

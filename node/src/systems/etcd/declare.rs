@@ -23,10 +23,10 @@ use super::measure::{KeyspaceSummary, MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::host::held::exclude_starts;
+use crate::member::service::Service;
+use crate::member::text::list;
+use crate::member::wait::Wait;
 use crate::remediations::declare::survivor::{Survivor, copy_time};
-use crate::toolkit::service::Service;
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(50);
 /// The timeout of one call.

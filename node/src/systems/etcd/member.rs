@@ -19,7 +19,7 @@ use crate::action::{
     Execution, Interruption, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
     Witness,
 };
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// The witness's name for the id of the member that is to be removed.
 const REMOVES: &str = "removes";

@@ -76,11 +76,11 @@ use crate::action::{
 };
 use crate::host::join::join_all;
 use crate::host::{GateConfig, Supervisor};
+use crate::member::copies::Copies;
+use crate::member::service::Service;
 use crate::remediations::data::{Progress, Repository};
 use crate::remediations::declare::lineage::Lineage;
 use crate::remediations::declare::survivor::{put_back, verify_put_back};
-use crate::toolkit::copies::Copies;
-use crate::toolkit::service::Service;
 use crate::transport::Access;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -150,7 +150,7 @@ impl EtcdAdapter {
         permits: Permits,
     ) -> Result<Self, EtcdConfigInvalid> {
         let service = supervisor
-            .and_then(|it| Service::leaving(crate::toolkit::stop_check::Remains::of_process(&it)));
+            .and_then(|it| Service::leaving(crate::member::stop_check::Remains::of_process(&it)));
         Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
     }
 

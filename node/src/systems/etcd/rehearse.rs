@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use super::EtcdAdapter;
 use crate::action::role::{AloneSteps, Footprint};
 use crate::action::{MemberReader, PREFLIGHT_MAX};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The timeout of one call, which may include a login.

@@ -9,18 +9,17 @@ use std::time::Duration;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tokio::time::Instant;
 
-use super::EtcdAdapter;
 use super::client::CallFailed;
 use super::intact::is_compacted;
 use super::measure::MemberState;
 use super::survivor::quota;
-use super::wal;
+use super::{EtcdAdapter, wal};
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
 use crate::host::program::{Output, Program, Stdout};
-use crate::toolkit::copies::Copies;
-use crate::toolkit::forensic::STAGING;
-use crate::toolkit::service::Service;
+use crate::member::copies::Copies;
+use crate::member::forensic::STAGING;
+use crate::member::service::Service;
 
 /// The time limit of a tool's `--help`, which may include the start of a container.
 const HELP: Duration = Duration::from_secs(20);

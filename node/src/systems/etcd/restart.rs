@@ -12,7 +12,7 @@ use super::client::{CallFailed, Contact};
 use super::measure::{MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{ConditionResult, Precondition, RestartJudge, Verdict, Witness};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK: Duration = Duration::from_secs(1);

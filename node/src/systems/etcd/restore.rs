@@ -33,11 +33,11 @@ use crate::action::{
 use crate::host::OtherData;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
+use crate::member::service::{MANAGERS, Service};
 use crate::remediations::data;
 use crate::remediations::data::{
     Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,
 };
-use crate::toolkit::service::{MANAGERS, Service};
 
 /// The time limit of one call.
 const ASK: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::EtcdAdapter;
 use super::client::{CallFailed, Client, Contact, EtcdError};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 pub(super) const POLL: Duration = Duration::from_millis(100);
 /// The deadline of one call.

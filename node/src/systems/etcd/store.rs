@@ -16,8 +16,8 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
 use super::measure::KeyspaceSummary;
-use crate::toolkit::bolt::{Bolt, Visit, damaged};
-use crate::toolkit::crc::crc32c;
+use crate::member::bolt::{Bolt, Visit, damaged};
+use crate::member::crc::crc32c;
 
 /// The store's file, relative to the data directory.
 pub(super) const DB: &str = "member/snap/db";

@@ -14,10 +14,10 @@ use super::store::{Scan, Summary};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{ConditionResult, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::launch::Launch;
+use crate::member::forensic;
+use crate::member::service::{MANAGERS, Service};
+use crate::member::text::list;
 use crate::remediations::declare::survivor::copy_time;
-use crate::toolkit::forensic;
-use crate::toolkit::service::{MANAGERS, Service};
-use crate::toolkit::text::list;
 use crate::transport::Credentials;
 
 /// etcd's default `--quota-backend-bytes`.

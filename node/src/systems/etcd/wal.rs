@@ -20,8 +20,8 @@ use prost::Message as _;
 use quorate_attest::reading::data::LogStart;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use crate::toolkit::bolt::damaged;
-use crate::toolkit::crc::crc32c;
+use crate::member::bolt::damaged;
+use crate::member::crc::crc32c;
 
 /// The log's default place, relative to the data directory.
 pub(super) const WAL: &str = "member/wal";

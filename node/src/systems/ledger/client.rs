@@ -21,7 +21,7 @@ use quorate_proto::foreign::ledger::{
 use tonic::{Response, Status};
 
 use super::cluster::{Vault, Version};
-use crate::toolkit::peers::Peers;
+use crate::observe::peers::Peers;
 use crate::transport::{AuthorizedChannel, Server};
 
 /// The largest page of a listing.

@@ -15,7 +15,7 @@ use super::client::Client;
 use crate::action::{Measure, Witness};
 use crate::host::join::join_all;
 use crate::host::patience;
-use crate::toolkit::text::list;
+use crate::member::text::list;
 
 /// Which of the two APIs a node speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,12 +13,13 @@ use super::declare::{Declare, Sample};
 use super::recover::Copier;
 use crate::action::Adapter;
 use crate::host::program::Program;
+use crate::member::copies::Copies;
+use crate::member::site::Site;
+use crate::member::stop_check::Remains;
+use crate::observe::own_ids::OwnIds;
+use crate::observe::peers::Peers;
 use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
-use crate::toolkit::copies::Copies;
-use crate::toolkit::own_ids::OwnIds;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::stop_check::Remains;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::Server;
 
 /// A graceful stop took 15 to 21 s where it was measured.

@@ -46,9 +46,9 @@ use crate::action::{
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
 };
 use crate::host::GateConfig;
-use crate::toolkit::own_ids::OwnIds;
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::member::text::list;
+use crate::member::wait::Wait;
+use crate::observe::own_ids::OwnIds;
 
 const NODE_ID: &str = "the node's id, as reported by GetNodeInfo";
 const EACH_ID: &str =

@@ -17,7 +17,7 @@ use super::cluster::{NodeStatus, Version};
 use crate::action::{MemberReader, NOT_ADDED};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
-use crate::toolkit::own_ids::history_of;
+use crate::observe::own_ids::history_of;
 
 /// The time that the other nodes get to name their leader.
 const OTHERS: Duration = Duration::from_secs(1);

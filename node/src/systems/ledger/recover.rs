@@ -10,7 +10,7 @@ use super::cluster::{Cluster, Tip, Vault};
 use super::{Action, Change, Execution, LedgerAdapter, Order, answer};
 use crate::action::Precondition;
 use crate::host::program::{Output, Program};
-use crate::toolkit::copies::Copies;
+use crate::member::copies::Copies;
 
 /// The way in which a node's data is copied before its vault is cleared.
 #[derive(Debug, Clone)]

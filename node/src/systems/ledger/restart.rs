@@ -10,7 +10,7 @@ use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
 use super::{LedgerAdapter, POLL};
 use crate::action::{Precondition, RestartJudge, Verdict, Witness};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]

@@ -13,7 +13,7 @@ use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
 use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
 use crate::host::patience;
 use crate::host::program::Output;
-use crate::toolkit::text::list;
+use crate::member::text::list;
 
 /// The signal of a node that has no peers while the others go on.
 const ALONE: &str = "no-peers";

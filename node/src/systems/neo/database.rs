@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::reading::{Reading, Role};
 
 use super::leveldb::LevelDb;
-use crate::toolkit::bolt::{Bolt, damaged};
+use crate::member::bolt::{Bolt, damaged};
 
 /// The keys of the newest block's hash and index, and of the database's version.
 const CURRENT_BLOCK: &[u8] = &[0xC0];

@@ -24,7 +24,7 @@ use super::restart::NewLog;
 use super::traffic::Recovery;
 use super::{ASK, NeoAdapter};
 use crate::host::join::join_all;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// The pause between two attempts to connect. The node's real peers must not come first.
 const CONNECT: Duration = Duration::from_millis(4);

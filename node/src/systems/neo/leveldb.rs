@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_platform::file;
 
-use crate::toolkit::bolt::damaged;
-use crate::toolkit::crc::crc32c;
+use crate::member::bolt::damaged;
+use crate::member::crc::crc32c;
 
 /// The size of a block of the manifest, and of the header of a record's part in it.
 const LOG_BLOCK: u64 = 32 << 10;

@@ -63,9 +63,10 @@ use crate::action::{
     Plan, Precondition, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::Program;
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::remediations::restart::process::ProcessAdapter;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 use super::arrival::Arrival;
 use super::link::USER_AGENT;
 use super::message::Key;
+use crate::observe::peers::Peers;
 use crate::probe::json_rpc;
-use crate::toolkit::peers::Peers;
 use crate::transport::HttpAddress;
 
 /// The blocks by which a node may trail, because nodes are not asked at one instant.

@@ -21,7 +21,7 @@ use crate::action::{Execution, Precondition};
 use crate::host::Running;
 use crate::host::launch::Launch;
 use crate::host::program::Program;
-use crate::toolkit::programs::start_problem;
+use crate::member::programs::start_problem;
 
 /// The most restarts of one action. A restarted node takes the round's messages in a random order.
 const ATTEMPTS: usize = 5;

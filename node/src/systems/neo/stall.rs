@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::nodes::quorum;
 use super::traffic::{Commit, turn};
-use crate::toolkit::text::list;
+use crate::member::text::list;
 
 /// A validator's node, by its agent's reading or else by its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use super::survey::Survey;
 use super::{ASK, HEIGHT, NeoAdapter};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 use crate::host::patience;
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::member::text::list;
+use crate::member::wait::Wait;
 
 /// The own node's newest block, even if that node lags or has stopped since.
 const LAST_HEIGHT: &str = "last-height";

@@ -19,7 +19,8 @@ use sha2::{Digest as _, Sha256};
 use super::signature::{id_of, is_signed, key, signature};
 use super::{fetch, hex, relay, unhex};
 use crate::action::ConditionResult;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Access, HttpAddress};
 
 /// Most bytes of one event.

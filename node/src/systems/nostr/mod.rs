@@ -27,8 +27,9 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
+use crate::member::site::Site;
 use crate::remediations::ban::Publication;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Access, HttpAddress, Stream, secret};
 pub(crate) use quorate_attest::hex;
 

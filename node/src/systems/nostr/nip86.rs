@@ -19,8 +19,9 @@ use super::flood::{self, FloodConfig};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::{Control, ControlConfig, NO_EVIDENCE, NostrKey, pubkey_of};
 use crate::action::{Adapter, ConditionResult};
+use crate::member::site::Site;
 use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
 const CONTENT_TYPE: &str = "application/nostr+json+rpc";

@@ -26,8 +26,9 @@ use super::flood::{self, FloodConfig};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::{Control, ControlConfig, NO_EVIDENCE, pubkey_of};
 use crate::action::{Adapter, ConditionResult, Measure};
+use crate::member::site::Site;
 use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
 
 /// How often a new session is asked for at most: the relay rations logins to ten in a quarter of an

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::action::Order;
 use crate::host::program::{Program, locate};
-use crate::toolkit::agent_state::AgentState;
+use crate::observe::agent_state::AgentState;
 use crate::transport::secret;
 
 /// The standby's password file, in its data directory. The server logs every new `primary_conninfo`,

@@ -7,7 +7,7 @@ use quorate_attest::id::MemberId;
 use super::client::{PASSFILE, literal, piped};
 use super::{ASK, Postgres};
 use crate::action::Order;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 const STREAMING: &str =
     "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming';";

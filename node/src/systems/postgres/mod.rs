@@ -32,13 +32,14 @@ use self::client::{Client, split};
 use self::own::Own;
 use crate::action::Adapter;
 use crate::host::program::Program;
+use crate::member::service::{Manager, Service};
+use crate::member::site::Site;
+use crate::member::systemd_unit::MemberUnit;
+use crate::observe::agent_state::AgentState;
 use crate::remediations::failover::promoter;
 use crate::remediations::failover::replication::Group;
 use crate::remediations::failover::route::{Route, RouteTable};
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::service::{Manager, Service};
-use crate::toolkit::systemd_unit::MemberUnit;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The time limit of one query during an action.
 const ASK: Duration = Duration::from_secs(10);

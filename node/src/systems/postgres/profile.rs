@@ -8,11 +8,12 @@ use super::disk::DirectoryReader;
 use super::init;
 use crate::action::MemberReader;
 use crate::host::launch::{Launch, last_setting};
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::profile::{Profile, StartCheck};
 use crate::remediations::failover;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AgentSettings, Site};
+use crate::remediations::table::AgentSettings;
 
 pub(crate) fn profile() -> Profile {
     Profile {

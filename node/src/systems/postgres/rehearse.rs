@@ -16,8 +16,8 @@ use super::rejoin::write_standby;
 use super::{ASK, Postgres, disk};
 use crate::action::role::{AloneSteps, Footprint};
 use crate::action::{MemberReader as _, Order};
+use crate::member::wait::Wait;
 use crate::remediations::failover::replication::Replication as _;
-use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(250);
 

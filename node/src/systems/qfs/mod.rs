@@ -50,7 +50,8 @@ use crate::action::{
     Precondition, Preflight, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::{CallFailed, Output, Program};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &KINDS,

@@ -17,9 +17,10 @@ use tokio::time::Instant;
 use super::QfsAdapter;
 use super::state::{State, Status};
 use crate::action::{MemberReader, Preflight};
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{Site, Table};
+use crate::remediations::table::Table;
 
 /// The age up to which a reading is reused: the engine counts all shards for each.
 const REUSE: Duration = Duration::from_secs(5);

@@ -28,10 +28,11 @@ use super::snapshot::{self, PING_BYTES};
 use crate::action::{LIMIT, MemberReader};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::Service;
-use crate::toolkit::table::{AgentSettings, Site};
+use crate::remediations::table::AgentSettings;
 use crate::transport::{Access, Server};
 
 /// The time between two surveys by a primary without replicas.

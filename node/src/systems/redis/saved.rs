@@ -12,8 +12,8 @@ use quorate_attest::reading::data::{KnownData, Mark, Replication};
 
 use super::settings::Settings;
 use super::snapshot;
+use crate::observe::own_ids::history_of;
 use crate::reading::Memory;
-use crate::toolkit::own_ids::history_of;
 
 /// The time for which files that have come back must not grow, because Redis loads half a log.
 const SETTLE: Duration = Duration::from_secs(1);

@@ -33,15 +33,16 @@ use crate::action::{
 use crate::host::GateConfig;
 use crate::host::confirmations::Check;
 use crate::host::disk_identity::{MarkerGuard, resolved};
+use crate::member::copies::Copies;
+use crate::member::service::{MANAGERS, Service};
+use crate::member::site::Site;
+use crate::member::wait::Wait;
+use crate::observe::agent_state::AgentState;
+use crate::observe::own_ids::OwnIds;
 use crate::probe::Probe;
 use crate::profile::HostPort;
 use crate::remediations::declare::lineage::Lineage;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::copies::Copies;
-use crate::toolkit::own_ids::OwnIds;
-use crate::toolkit::service::{MANAGERS, Service};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::DeclareDead],

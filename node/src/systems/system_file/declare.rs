@@ -23,11 +23,11 @@ use super::script::SHELL;
 use crate::action::{Action, Execution, Order, Precondition, Prepared, Verdict, Witness};
 use crate::host::patience;
 use crate::host::program::Program;
+use crate::member::wait::Wait;
 use crate::remediations::declare::lineage::forked;
 use crate::remediations::declare::survivor::{
     ENDED, PROBE, Survivor, put_back, silent, until_healthy, verify_put_back,
 };
-use crate::toolkit::wait::Wait;
 
 const NO_COPY: &str = "it went on without a restart, so no copy of its data was taken";
 

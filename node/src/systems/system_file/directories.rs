@@ -11,7 +11,7 @@ use super::placeholder::{OF_MEMBER, Values};
 use super::script::Script;
 use crate::host::disk_identity::resolved;
 use crate::host::other_data::{IN_BACKUP, OtherData};
-use crate::toolkit::copies::Copies;
+use crate::member::copies::Copies;
 
 /// The file in the agent's data directory that lists the further directories which have held data.
 /// Being empty does not show a loss by itself, because a log may begin only with the first write.

@@ -27,7 +27,7 @@ use crate::action::DiskOpener;
 use crate::host::OtherData;
 use crate::host::held::{self, HeldFile};
 use crate::host::orphan::kill_orphans;
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 pub(super) const READ_MAX: Duration = Duration::from_secs(600);
 /// The time for which a failure answers further requests, unless the data changes.

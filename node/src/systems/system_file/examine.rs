@@ -16,9 +16,9 @@ use super::settings::Probe;
 use crate::action::role::Starts as _;
 use crate::action::{Action, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::program::Program;
+use crate::member::service::Manager;
+use crate::member::text::list;
 use crate::remediations::declare::survivor::{ENDED, PROBE, can_stop, copy_time, silent_within};
-use crate::toolkit::service::Manager;
-use crate::toolkit::text::list;
 
 /// The name in the witness of the place from which the position is known.
 pub(super) const SOURCE: &str = "source";

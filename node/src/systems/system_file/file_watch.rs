@@ -11,7 +11,7 @@ use tokio::sync::Mutex;
 
 use super::known_files::{Entries, KnownFiles, Listing};
 use crate::action::LIMIT;
-use crate::toolkit::own_ids::history_of;
+use crate::observe::own_ids::history_of;
 
 const FILE: &str = "system.files";
 /// The longest time for which the end of the newest log is known only in memory.

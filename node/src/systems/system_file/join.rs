@@ -25,13 +25,13 @@ use crate::action::{
     Action, Adapter, Description, Execution, Interruption, Observation, Order, Plan, Precondition,
     Preflight, PrepareRefused, Prepared, Verdict,
 };
+use crate::member::forensic::share_a_volume;
+use crate::member::wait::Wait;
 use crate::reading::ended;
 use crate::remediations::declare::readmit::{
     has_opened_gate, open_gate, seat_conditions, with_marker,
 };
 use crate::remediations::declare::survivor::until_healthy;
-use crate::toolkit::forensic::share_a_volume;
-use crate::toolkit::wait::Wait;
 
 /// The part of the adapter that joins this agent's member. The gate's adapter calls it.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
 
 use super::adapter::{AGAIN, FileAdapter};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// The time in which every live agent renews its reading.
 const RENEWAL: Duration = Duration::from_secs(15);

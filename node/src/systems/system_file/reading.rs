@@ -28,7 +28,7 @@ use super::{cause, members};
 use crate::action::{DiskOpener, MemberReader};
 use crate::host::OtherData;
 use crate::host::join::join_all;
-use crate::toolkit::own_ids::history_of;
+use crate::observe::own_ids::history_of;
 
 /// Each key, with the most wrong letters in a misspelling of it. Ordinary words such as `mode` and `service`
 /// are close to the short keys.

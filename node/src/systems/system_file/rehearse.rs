@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use super::adapter::{AGAIN, FileAdapter};
 use super::disk::READ_MAX;
 use crate::action::role::{AloneSteps, Footprint};
+use crate::member::wait::Wait;
 use crate::remediations::declare::survivor::PROBE;
-use crate::toolkit::wait::Wait;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]

@@ -21,11 +21,11 @@ use super::parse::{Parsed, Section};
 use super::placeholder::{LIST, OF_MEMBER, OF_PROBE, Text, Values};
 use super::script::Script;
 use crate::action::{LIMIT, Precondition, Preflight};
+use crate::member::text::list;
+use crate::member::wait::Wait;
 use crate::probe::{Presence, Probe};
 use crate::profile::HostPort;
 use crate::remediations::declare::survivor::PROBE;
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The pause after a failed update.

@@ -11,8 +11,8 @@ use quorate_attest::shell;
 use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
 use crate::action::{Order, Precondition, RestartJudge, Verdict, Witness};
 use crate::host::join::join_all;
+use crate::member::wait::Wait;
 use crate::probe::Presence;
-use crate::toolkit::wait::Wait;
 
 const LOOK: Duration = Duration::from_secs(1);
 

@@ -24,11 +24,11 @@ use crate::gate::disk::is_restart_futile;
 use crate::host::confirmations::Check;
 use crate::log::quorum::{OpenProposal, Stage};
 use crate::log::trust::View;
+use crate::observe::own_health::needs_restart;
 use crate::playbook::{Due, Lookup, Playbook, Step};
 use crate::probe::Reading;
 use crate::probe::detect::{Surroundings, Suspicion, surroundings};
 use crate::reading::Readings;
-use crate::toolkit::own_health::needs_restart;
 use crate::voter::executors::Roster;
 
 /// After how many seconds the same may be proposed again.

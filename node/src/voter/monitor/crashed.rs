@@ -97,7 +97,9 @@ impl Monitor {
         if state.start_asked.is_some_and(|at| at.elapsed() < RETRY) {
             return;
         }
-        let Some((service, start)) = self.adapters.service().zip(self.start(state, history)) else {
+        let Some((service, start)) =
+            self.adapters.remains.service().zip(self.start(state, history))
+        else {
             return;
         };
         state.start_asked = Some(Instant::now());
@@ -106,7 +108,7 @@ impl Monitor {
         }
         let (quorum, agent) = (Arc::clone(&self.quorum), self.adapters.agent().clone());
         beside(async move {
-            if !service.has_crashed(&agent).await {
+            if !agent.has_crashed(&service).await {
                 return;
             }
             match quorum.open(&start).await {

@@ -14,11 +14,11 @@ use super::{CallResult, Monitor, MonitorState, beside, candidates};
 use crate::gate::grounds::report_roster;
 use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
+use crate::member::service::Manager;
+use crate::observe::own_health::needs_restart;
 use crate::probe::detect::Suspicion;
 use crate::probe::{NO_RESTART_FACT, Reading};
 use crate::reading::Readings;
-use crate::toolkit::own_health::needs_restart;
-use crate::toolkit::service::Manager;
 use crate::voter::observe::{Observer, add_place, facts, fit};
 
 impl Monitor {
@@ -116,7 +116,7 @@ impl Monitor {
     /// Returns the fact of a stop by hand, with the unit that a person would start.
     fn stopped_by_hand(&self) -> Option<Fact> {
         let mut fact: Fact = format!("{STOPPED_BY_HAND_FACT} {}", self.member).parse().ok()?;
-        if let Manager::Unit(unit) = self.adapters.service()?.manager {
+        if let Manager::Unit(unit) = self.adapters.remains.service()?.manager {
             fact.extra = unit.name.parse().ok();
         }
         Some(fact)

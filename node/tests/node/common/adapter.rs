@@ -8,14 +8,12 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
+use quorate_node::action::{Action, Adapter, Order, Permits, PrepareRefused, Prepared};
+use quorate_node::adapters;
+use quorate_node::adapters::Site;
 use quorate_node::config::ProbeConfig;
+use quorate_node::host::{GateConfig, ProcessConfig};
 use quorate_node::probe::Probe;
-use quorate_node::{action::Permits, host::GateConfig};
-use quorate_node::{
-    action::{Action, Adapter, Order, PrepareRefused, Prepared},
-    adapters::{self, Site},
-    host::ProcessConfig,
-};
 use tokio_util::sync::CancellationToken;
 
 use super::{action, proposal, token};

@@ -11,22 +11,19 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::{Measure, Witness};
+use quorate_node::action::{
+    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
+    Precondition, PrepareRefused, Prepared, Verdict,
+};
+use quorate_node::adapters::Adapters;
 use quorate_node::execute::record::Records;
 use quorate_node::execute::{Deadlines, Executor, process_nonce};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::log::quorum::Quorum;
 use quorate_node::log::trust::View;
-use quorate_node::{
-    action::{
-        Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
-        PrepareRefused, Prepared, Verdict,
-    },
-    adapters::Adapters,
-};
 use tokio::sync::watch;
 
 use super::world::{CLUSTER, World, note_signer};

@@ -8,14 +8,14 @@ use quorate_attest::id::KeyName;
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::{FencingToken, LeafIndex};
+use quorate_node::action::{Carried, Permits};
 use quorate_node::config::Config;
+use quorate_node::gate::{
+    Allowed, Gate, Gatekeeper, GatekeeperContext, GatekeeperHalt, Means, Refusal, Who,
+};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Entry, Journal, JournalHandle, Owner};
 use quorate_node::log::trust::View;
-use quorate_node::{
-    action::{Carried, Permits},
-    gate::{Allowed, Gate, Gatekeeper, GatekeeperContext, GatekeeperHalt, Means, Refusal, Who},
-};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

@@ -4,10 +4,8 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::{
-    action::{Adapter as _, ConditionResult},
-    adapters::Adapters,
-};
+use quorate_node::action::{Adapter as _, ConditionResult};
+use quorate_node::adapters::Adapters;
 
 use super::flag_adapter::{FlagAdapter, FlagConfig};
 use super::web::{json, serve};

@@ -3,8 +3,7 @@
 use std::fs;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_node::action::Permits;
-use quorate_node::action::{Adapter, Order, Prepared};
+use quorate_node::action::{Adapter, Order, Permits, Prepared};
 
 use super::ledger_dead_cluster::{DeadCluster, RESTS, kept, long, prepared};
 use crate::common::adapter::SOON;

@@ -9,16 +9,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
 use quorate_node::action::witness::Measure;
+use quorate_node::action::{Permits, PrepareRefused, Prepared};
+use quorate_node::adapters::Adapters;
 use quorate_node::execute::{Deadlines, Settled};
+use quorate_node::gate::{Refusal, Start};
 use quorate_node::journal::Phase;
-use quorate_node::{
-    action::Permits,
-    gate::{Refusal, Start},
-};
-use quorate_node::{
-    action::{PrepareRefused, Prepared},
-    adapters::Adapters,
-};
 use quorate_proto::foreign::ledger::HealthCheckRequest;
 use quorate_proto::foreign::ledger::health_service_client::HealthServiceClient;
 
@@ -27,11 +22,10 @@ use super::ledger_dead_cluster::{
 };
 use super::ledger_disk::lay;
 use crate::common::adapter::{SOON, order, try_prepare};
-use crate::common::eventually;
 use crate::common::stage::{Behaviour, Stage};
 use crate::common::stand_in::StandIn;
 use crate::common::test_gate::{GateMode, TestGate, decision_at, wait_out};
-use crate::common::world as logged;
+use crate::common::{eventually, world as logged};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reseat_restores_the_survivors_majority_and_keeps_its_data() {

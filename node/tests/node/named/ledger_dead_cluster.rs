@@ -7,16 +7,11 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_node::action::{Action, Adapter, Armed, Carried, Order, Permits, Prepared};
+use quorate_node::adapters;
+use quorate_node::adapters::Site;
 use quorate_node::config::ProbeConfig;
-use quorate_node::{
-    action::{Action, Adapter, Order, Prepared},
-    adapters::{self, Site},
-    host::process_marker,
-};
-use quorate_node::{
-    action::{Armed, Carried, Permits},
-    host::GateConfig,
-};
+use quorate_node::host::{GateConfig, process_marker};
 use tokio::sync::Mutex;
 
 use super::ledger::{Key, World};

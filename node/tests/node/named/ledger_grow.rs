@@ -9,11 +9,9 @@ use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
-use quorate_node::{action::Permits, host::GateConfig};
-use quorate_node::{
-    action::{Action, Adapter, Verdict},
-    adapters::Adapters,
-};
+use quorate_node::action::{Action, Adapter, Permits, Verdict};
+use quorate_node::adapters::Adapters;
+use quorate_node::host::GateConfig;
 
 use super::ledger_dead_cluster::{
     DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,

@@ -16,11 +16,9 @@ use quorate_harness::ports;
 use quorate_harness::process::{read_pid, stat_field, write_executable};
 use quorate_node::action::chain::{Other, OtherState, Others};
 use quorate_node::action::witness::Measure;
+use quorate_node::action::{Adapter, ConditionResult, Execution, PrepareRefused};
+use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::{
-    action::{Adapter, ConditionResult, Execution, PrepareRefused},
-    host::{ProcessConfig, Supervisor},
-};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 

@@ -8,14 +8,19 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
+use quorate_node::action::{Adapter, Permits};
+use quorate_node::adapters::Adapters;
 use quorate_node::config::Automation;
 use quorate_node::execute::preflight::Preflighter;
 use quorate_node::execute::record::Records;
 use quorate_node::execute::report::Reporter;
-use quorate_node::execute::work::{self, Worker};
-use quorate_node::execute::{Deadlines, Executor, nonce_under};
+use quorate_node::execute::work::Worker;
+use quorate_node::execute::{Deadlines, Executor, nonce_under, work};
+use quorate_node::gate;
 use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
 use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::gate::{Gate, GateState, Refusal, Start};
+use quorate_node::host::Boot;
 use quorate_node::host::clock::Clock;
 use quorate_node::host::identity::HostIdentity;
 use quorate_node::journal::{Journal, JournalHandle};
@@ -27,12 +32,6 @@ use quorate_node::probe::Reading;
 use quorate_node::probe::detect::Settings;
 use quorate_node::voter::monitor::{Monitor, Seen};
 use quorate_node::voter::vote::Guard;
-use quorate_node::{action::Adapter, adapters::Adapters};
-use quorate_node::{
-    action::Permits,
-    gate::{self, Gate, GateState, Refusal, Start},
-    host::Boot,
-};
 use quorate_platform::identity::Role;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;

@@ -12,19 +12,14 @@ use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::{Measure, Witness};
+use quorate_node::action::{
+    Action, Adapter, Description, Execution, Observation, Order, Permits, Precondition,
+    PrepareRefused, Prepared, Verdict,
+};
+use quorate_node::adapters::Held;
 use quorate_node::gate::stopper::Halted;
-use quorate_node::{
-    action::Permits,
-    gate::{Means, Start},
-    host::Place,
-};
-use quorate_node::{
-    action::{
-        Action, Adapter, Description, Execution, Observation, Order, Precondition, PrepareRefused,
-        Prepared, Verdict,
-    },
-    adapters::Held,
-};
+use quorate_node::gate::{Means, Start};
+use quorate_node::host::Place;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Step;

@@ -14,14 +14,12 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, FencingToken, LeafIndex};
+use quorate_node::action::{Armed, Carried, Permits};
+use quorate_node::gate::{Gatekeeper, GatekeeperContext, Who};
 use quorate_node::host::clock::Clock;
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::journal::{Entry, Journal, JournalHandle, Owner, Phase};
 use quorate_node::log::trust::View;
-use quorate_node::{
-    action::{Armed, Carried, Permits},
-    gate::{Gatekeeper, GatekeeperContext, Who},
-};
 use quorate_tests::binary;
 use quorate_tests::process::write_executable;
 use tokio::sync::watch;

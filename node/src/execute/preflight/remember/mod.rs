@@ -14,8 +14,8 @@ use quorate_attest::reading::health::{Health, Peer};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::observe::own_health::OwnHealth;
 use crate::reading::{Memory, Readings};
-use crate::toolkit::own_health::OwnHealth;
 
 /// A position that only moves is saved after this time.
 const SAVE_AFTER: Span = Span::from_secs(5);

@@ -21,8 +21,8 @@ use crate::action::chain::{Chain, ChainState, Peer};
 use crate::action::{Verdict, Witness};
 use crate::execute::{Executor, VerifiedDecision};
 use crate::host::patience::timeout;
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::member::text::list;
+use crate::member::wait::Wait;
 
 /// Present in a verdict whose adapter has found the ban in place.
 const ENFORCED: &str = "ban.enforced";

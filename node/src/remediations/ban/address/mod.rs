@@ -23,7 +23,7 @@ use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Measure, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// The measurement of the target's addresses.
 const ADDRESSES: &str = "addresses";

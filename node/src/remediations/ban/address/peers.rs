@@ -10,8 +10,9 @@ use rustls::pki_types::DnsName;
 use serde::Deserialize;
 
 use crate::host::join::join_all;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 const FORMS: &str = "write an IP address or a host name, with or without a port";
 

@@ -37,7 +37,8 @@ use crate::action::{
     Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::{CallFailed, Program};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The time limit of a configured program's `prepare`, just under the agent's limit for a whole preflight.
 const PREPARE_MAX: Duration = Duration::from_secs(115);

@@ -23,13 +23,14 @@ use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, PermitOffers, Plan, Precondition,
     Preflight, PrepareRefused, Prepared, Verdict,
 };
+use crate::member::copies::Copies;
+use crate::member::service::{MANAGERS, Service};
+use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::probe::Probe;
 use crate::remediations::declare::survivor;
 use crate::remediations::declare::survivor::{ENDED, Survivor, can_stop, until_healthy};
-use crate::toolkit::copies::Copies;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::{MANAGERS, Service};
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The table `[adapter.exec.start_alone]`.
 #[derive(Debug, Deserialize)]

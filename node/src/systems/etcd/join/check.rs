@@ -17,8 +17,8 @@ use super::version::too_old;
 use crate::action::{Action, ConditionResult, Precondition, Preflight};
 use crate::host::disk_identity::{entries, resolved};
 use crate::host::{GateConfig, Place};
+use crate::member::forensic;
 use crate::remediations::declare::readmit::place_conditions;
-use crate::toolkit::forensic;
 
 const NO_OTHER_LEARNER: &str = "no-other-learner";
 /// The usual duration of a join without its transfer, including etcd's health interval.

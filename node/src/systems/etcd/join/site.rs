@@ -12,8 +12,8 @@ use super::Joiner;
 use crate::action::Action;
 use crate::host::Place;
 use crate::host::disk_identity::{entries, resolved};
-use crate::toolkit::forensic::REFUTED;
-use crate::toolkit::service::{MANAGERS, Service};
+use crate::member::forensic::REFUTED;
+use crate::member::service::{MANAGERS, Service};
 
 /// The member's start settings, checked to allow a join.
 #[derive(Debug)]

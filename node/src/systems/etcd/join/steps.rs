@@ -10,8 +10,8 @@ use super::Joiner;
 use super::check::JoinChecks;
 use super::site::Site;
 use crate::action::{Execution, Interruption, Order, Precondition, Prepared};
+use crate::member::wait::Wait;
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate};
-use crate::toolkit::wait::Wait;
 
 /// The time for undoing a join. At most a quarter of an order's deadline is set aside for it.
 const UNDO: Duration = Duration::from_secs(10);

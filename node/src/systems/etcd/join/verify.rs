@@ -11,7 +11,7 @@ use super::super::roster::ASK;
 use super::Joiner;
 use super::cluster::REVISION;
 use crate::action::{Prepared, Verdict};
-use crate::toolkit::wait::Wait;
+use crate::member::wait::Wait;
 
 /// The pause between two attempts, each of which may scan all keys on two members.
 const AGAIN: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ use super::act::{Declaration, Method};
 use super::measure::PROCESS;
 use super::{Declare, Part};
 use crate::action::{Execution, Order, Prepared, Verdict, Witness};
-use crate::toolkit::copies::name_of;
+use crate::member::copies::name_of;
 
 const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
 

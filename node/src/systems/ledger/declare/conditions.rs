@@ -10,8 +10,8 @@ use super::act::{Declaration, Method};
 use super::measure::Survey;
 use crate::action::{Action, ConditionResult, Precondition};
 use crate::host::join::join_all;
+use crate::member::text::list;
 use crate::remediations::declare::readmit::place_conditions;
-use crate::toolkit::text::list;
 
 impl LedgerAdapter {
     /// Everything that can be seen from here. `silent` are those who must not answer now: at first

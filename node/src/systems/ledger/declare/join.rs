@@ -24,8 +24,8 @@ use crate::action::{
     Verdict, Witness,
 };
 use crate::host::patience;
+use crate::member::wait::Wait;
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate, with_marker};
-use crate::toolkit::wait::Wait;
 
 /// The witness's name for the id that the member had before.
 const OLD_ID: &str = "old-id";

@@ -50,9 +50,9 @@ use crate::action::{
     Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::{GateConfig, Supervisor};
+use crate::member::copies::Copies;
+use crate::member::stop_check::Remains;
 use crate::remediations::external::exec::ExecAdapter;
-use crate::toolkit::copies::Copies;
-use crate::toolkit::stop_check::Remains;
 
 /// How often a state that is waited for is looked at.
 const POLL: Duration = Duration::from_millis(250);

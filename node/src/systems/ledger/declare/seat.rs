@@ -17,8 +17,8 @@ use super::survivor::{left, until};
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{Action, Execution, Order, Precondition};
 use crate::host::Place;
+use crate::member::wait::Wait;
 use crate::remediations::declare::readmit::open_gate;
-use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
     pub(super) async fn seat(

@@ -13,8 +13,8 @@ use super::act::{Declaration, Method};
 use super::{ASK, Declare, POLL};
 use crate::action::{Adapter as _, Execution, Interruption, Order, Precondition, Prepared};
 use crate::host::Running;
+use crate::member::wait::Wait;
 use crate::remediations::external::exec::ExecAdapter;
-use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
     pub(super) async fn keep(

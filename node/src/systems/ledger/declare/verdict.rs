@@ -12,8 +12,8 @@ use super::act::{Declaration, Method, Seat};
 use super::measure::{PROCESS, Survey, sample_name};
 use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
+use crate::member::text::list;
+use crate::member::wait::Wait;
 
 impl LedgerAdapter {
     /// Measures the action's effect. [`super::back`] measures a rollback, because a running, complete survivor is the

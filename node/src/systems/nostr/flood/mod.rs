@@ -22,7 +22,8 @@ use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Finding, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict,
 };
-use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::member::site::Site;
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::Access;
 
 const SIGNAL: &str = "event-flood";

@@ -20,16 +20,15 @@ use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
 use crate::host::program::Program;
 use crate::log::trust::View;
+use crate::member::site::Site;
+use crate::member::stop_check::Remains;
+use crate::observe::agent_state::AgentState;
+use crate::observe::guarded::GuardedSystems;
+use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
 use crate::remediations::failover::PowerProofs;
 use crate::remediations::restart::JudgedRestart;
-use crate::toolkit::agent_state::AgentState;
-use crate::toolkit::guarded::GuardedSystems;
-use crate::toolkit::peers::Peers;
-use crate::toolkit::service::{Manager, Service};
-use crate::toolkit::stop_check::Remains;
-use crate::toolkit::table::Site;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -54,7 +53,7 @@ pub struct Adapters {
     /// The system's own adapters, and their connection to the running agent.
     pub(super) guarded: GuardedSystems,
     /// The signs of life of this agent's member.
-    pub(super) remains: Remains,
+    pub(crate) remains: Remains,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -138,29 +137,6 @@ impl Adapters {
             (None, Some(chain)) => chain.data_directories().await,
             (directory, _) => Vec::from_iter(directory.map(ToOwned::to_owned)),
         }
-    }
-
-    /// Returns whether the member is known to be stopped, by its manager or by its closed addresses.
-    pub(crate) async fn is_member_stopped(&self) -> bool {
-        match Service::leaving(self.remains.clone()) {
-            Some(service) if service.is_starting_or_running().await => false,
-            service => self.remains.check().await.is_ok_and(|closed| closed || service.is_some()),
-        }
-    }
-
-    /// Returns the manager of the member's process, if the agent knows one.
-    pub(crate) fn service(&self) -> Option<Service> {
-        Service::leaving(self.remains.clone())
-    }
-
-    /// Returns whether the member's process is a gate that has not opened yet.
-    pub(crate) async fn is_member_at_gate(&self) -> bool {
-        let Some(service) = Service::leaving(self.remains.clone()) else { return false };
-        if matches!(service.manager, Manager::Commands(_)) {
-            // Those commands name no process.
-            return false;
-        }
-        service.running().await.ok().flatten().is_some_and(|run| run.is_at_gate())
     }
 
     /// Returns an empty set, for an agent that only monitors and votes.
@@ -259,20 +235,9 @@ impl Adapters {
         self
     }
 
-    /// Returns the facts by which the floor rules recognize a ban of a member's address. A loopback
-    /// address identifies no member.
+    /// Returns the facts `address <member> <host>` of the present members, if this agent can ban.
     pub(crate) fn current_addresses(&self) -> BTreeSet<Fact> {
-        let is_loopback = |host: &str| {
-            let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
-            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
-        };
-        let mut facts = BTreeSet::new();
-        for (member, probe) in self.bannable.iter().flat_map(Peers::others) {
-            for host in probe.hosts().into_iter().filter(|host| !is_loopback(host)) {
-                facts.extend(format!("address {member} {host}").parse::<Fact>());
-            }
-        }
-        facts
+        self.bannable.as_ref().map(Peers::address_facts).unwrap_or_default()
     }
 
     /// Returns the facts `address <member> <host>` of the configuration. The agent reports the

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::agent_state::AgentState;
-use super::programs::Programs;
 use crate::action::{Adapter, MemberReader, RestartJudge};
+use crate::member::programs::Programs;
 
 /// The adapters of this agent that are not capabilities.
 #[derive(Debug, Clone, Default)]

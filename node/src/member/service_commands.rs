@@ -10,11 +10,11 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::table::Site;
 use super::wait::Wait;
 use crate::action::Halted;
 use crate::host::launch::Launch;
 use crate::host::program::{Program, QUOTED_CHARS_MAX};
+use crate::member::site::Site;
 
 /// The name of the table.
 pub(crate) const TABLE: &str = "service";

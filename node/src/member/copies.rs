@@ -12,7 +12,8 @@ use glob::Pattern;
 use quorate_attest::id::{Digest, ProposalId};
 use tokio::sync::{Mutex, watch};
 
-use super::forensic::{self, ForensicError, disk};
+use super::forensic;
+use super::forensic::{ForensicError, disk};
 use crate::host::OtherData;
 
 /// The folder in which the copies of each further directory lie below that directory's own path.

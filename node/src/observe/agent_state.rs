@@ -18,10 +18,11 @@ use quorate_attest::watch::HostMode;
 use tokio::sync::watch;
 
 use super::own_health::OwnHealth;
-use crate::host::arming;
 use crate::host::confirmations::{Check, Confirmations, Unreliable};
-use crate::host::last_run::LastRun;
+use crate::host::last_run::{Ending, LastRun};
+use crate::host::{arming, stopped};
 use crate::log::trust::View;
+use crate::member::service::Service;
 use crate::probe::Reading;
 use crate::reading::{ChainSight, Readings};
 
@@ -228,6 +229,15 @@ impl AgentState {
 
     pub(crate) fn own_health(&self) -> &OwnHealth {
         &self.own_health
+    }
+
+    /// Returns whether the member is known to have ended unasked, and nothing else will start it.
+    pub(crate) async fn has_crashed(&self, member: &Service) -> bool {
+        let ending = member.ending(self.last_run()).await;
+        (ending == Ending::Crashed
+            || ending == Ending::Stopped && mutant::is("stop-by-hand-undone")
+            || ending == Ending::Unknown && self.own_health().ended_by_fault())
+            && self.data_dir().is_ok_and(|data_dir| !stopped::was_requested(data_dir))
     }
 
     /// Returns whether the own member has yet to start, fails its probe, or does not participate.

@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::wait::Wait;
-use crate::host::patience;
-use crate::host::procfs::{self, Running};
+use crate::host::procfs::Running;
+use crate::host::{patience, procfs};
 
 /// The time for the checks at both ends of a stability window.
 const LAST_CHECKS: Duration = Duration::from_secs(10);

@@ -3,8 +3,9 @@
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 
-use super::table::{AdapterConfigError, Site, Table};
+use super::table::{AdapterConfigError, Table};
 use crate::action::{Action, PrepareRefused};
+use crate::member::site::Site;
 
 /// The longest name of a table, in bytes.
 const NAME_BYTES_MAX: usize = 32;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Answer;
 use serde::{Deserialize, Serialize};
 
-use super::table::{AdapterConfigError, Site, Table};
 use crate::action::{Action, Execution, Order};
 use crate::host::program::{CallFailed, Output, Program, QUOTED_CHARS_MAX, Stdout};
 
@@ -36,19 +35,6 @@ impl From<&StoredCommand> for Program {
 }
 
 impl Program {
-    /// Checks the value of `key`. The command runs in the configuration file's folder.
-    pub(crate) fn configured(
-        site: &Site<'_>,
-        table: &Table,
-        key: &'static str,
-        words: &[String],
-    ) -> Result<Self, AdapterConfigError> {
-        let command = Self::in_directory(words, &site.path(Path::new(".")));
-        let command = command.ok_or_else(|| table.refuse(key, "[]", "it names no program"))?;
-        table.note_program(key, &command);
-        Ok(command.env("QUORATE_CLUSTER", site.cluster).env("QUORATE_MEMBER", site.member))
-    }
-
     /// Returns the command of `words`, or `None` if there are none.
     pub(crate) fn in_directory(words: &[String], directory: &Path) -> Option<Self> {
         let directory = Some(directory.to_owned());

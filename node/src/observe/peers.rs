@@ -3,13 +3,15 @@
 //! A member can move while the agent runs, so adapters ask at each use and keep no answer. The
 //! agent's own member is always at its configured address.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_attest::agent_statement::Fact;
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{ClusterId, MemberId};
 
 use super::agent_state::AgentState;
-use super::table::{Site, Table};
+use crate::member::site::Site;
 use crate::probe::Probe;
 use crate::transport::Server;
 
@@ -36,8 +38,20 @@ impl Peers {
         Self { cluster, own, agent: AgentState::default(), configured: Vec::new().into() }
     }
 
-    pub(crate) fn of(site: &Site<'_>, table: &Table) -> Self {
-        Self::new(site, table.guarded().agent)
+    /// Returns the facts by which the floor rules recognize a ban of a member's address. A loopback
+    /// address identifies no member.
+    pub(crate) fn address_facts(&self) -> BTreeSet<Fact> {
+        let is_loopback = |host: &str| {
+            let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+        };
+        let mut facts = BTreeSet::new();
+        for (member, probe) in self.others() {
+            for host in probe.hosts().into_iter().filter(|host| !is_loopback(host)) {
+                facts.extend(format!("address {member} {host}").parse::<Fact>());
+            }
+        }
+        facts
     }
 
     /// Returns the probes of all members: the configured ones, then those that have joined since.

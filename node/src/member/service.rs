@@ -5,18 +5,15 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_attest::mutant;
-
-use super::agent_state::AgentState;
 use super::service_commands::{MemberCommands, RunState, TABLE};
 use super::stop_check::Remains;
 use super::systemd_unit::{MemberUnit, unit_in};
-use super::table::{Site, Table};
 use crate::action::Halted;
 use crate::host::last_run::{Ending, LastRun};
 use crate::host::launch::Launch;
 use crate::host::program::Program;
-use crate::host::{Found, Supervisor, procfs, stopped};
+use crate::host::{Found, Supervisor, procfs};
+use crate::member::site::Site;
 
 use futures::future::BoxFuture;
 
@@ -120,16 +117,6 @@ pub(crate) struct Service {
     pub(crate) remains: Remains,
 }
 
-impl Site<'_> {
-    /// Returns the supervisor of `[member_process]`. It knows the member's addresses, by which it
-    /// recognises a member behind a wrapper script.
-    pub(crate) fn supervisor(&self) -> Option<Supervisor> {
-        let member = format!("{}/{}", self.cluster, self.member);
-        let addresses = self.probe.own.iter().flat_map(|it| it.authorities()).map(str::to_owned);
-        Some(Supervisor::new(self.process?.clone(), &member).serving(addresses.collect()))
-    }
-}
-
 impl Remains {
     /// Returns those of the member of `site`. `tables` are the agent's `[adapter]` tables.
     pub(crate) fn of(site: &Site<'_>, tables: &BTreeMap<String, config::Value>) -> Self {
@@ -146,6 +133,29 @@ impl Remains {
         Self { manager: Some(Manager::Process(Box::new(supervisor.clone()))), ..Self::default() }
     }
 
+    /// Returns the member as a service, if the agent knows its manager.
+    pub(crate) fn service(&self) -> Option<Service> {
+        Service::leaving(self.clone())
+    }
+
+    /// Returns whether the member is known to be stopped, by its manager or by its closed addresses.
+    pub(crate) async fn is_member_stopped(&self) -> bool {
+        match self.service() {
+            Some(service) if service.is_starting_or_running().await => false,
+            service => self.check().await.is_ok_and(|closed| closed || service.is_some()),
+        }
+    }
+
+    /// Returns whether the member's process is a gate that has not opened yet.
+    pub(crate) async fn is_member_at_gate(&self) -> bool {
+        let Some(service) = self.service() else { return false };
+        if matches!(service.manager, Manager::Commands(_)) {
+            // Those commands name no process.
+            return false;
+        }
+        service.running().await.ok().flatten().is_some_and(|run| run.is_at_gate())
+    }
+
     /// Stops the member through its manager. Fails if anything of it remains.
     pub(crate) async fn stop_within(&self, grace: Duration) -> Result<(), String> {
         let manager = self.manager.as_ref().ok_or("this agent does not manage its member")?;
@@ -159,11 +169,6 @@ impl Remains {
 }
 
 impl Service {
-    /// Returns the member, if the configuration around `table` names a manager.
-    pub(crate) fn of(site: &Site<'_>, table: &Table) -> Option<Self> {
-        Self::leaving(Remains::of(site, table.siblings()))
-    }
-
     /// Returns the member of `remains`, if it has a manager.
     pub(crate) fn leaving(remains: Remains) -> Option<Self> {
         Some(Self { manager: remains.manager.clone()?, remains })
@@ -213,15 +218,6 @@ impl Service {
                 Manager::Commands(_) => Ending::Unknown,
             }
         })
-    }
-
-    /// Returns whether the member is known to have ended unasked, and nothing else will start it.
-    pub(crate) async fn has_crashed(&self, agent: &AgentState) -> bool {
-        let ending = self.ending(agent.last_run()).await;
-        (ending == Ending::Crashed
-            || ending == Ending::Stopped && mutant::is("stop-by-hand-undone")
-            || ending == Ending::Unknown && agent.own_health().ended_by_fault())
-            && agent.data_dir().is_ok_and(|data_dir| !stopped::was_requested(data_dir))
     }
 
     /// Starts the member. It may not serve yet when this returns.

@@ -1,4 +1,4 @@
-//! An adapter's configuration: its table `[adapter.NAME]`, and the agent's other settings.
+//! An adapter's configuration: its table `[adapter.NAME]`.
 //!
 //! Each adapter reads its own table. Errors name the key, the value and the file.
 
@@ -7,63 +7,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::id::MemberId;
 use quorate_attest::redact;
 use quorate_attest::remediation::Kind;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
-use super::guarded::GuardedSystems;
-use crate::action::{PermitOffers, Permits};
 use crate::host::program::Program;
-use crate::host::{GateConfig, ProcessConfig};
-use crate::probe::ProbeConfig;
+use crate::member::service::Service;
+use crate::member::site::Site;
+use crate::member::stop_check::Remains;
+use crate::observe::guarded::GuardedSystems;
+use crate::observe::peers::Peers;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
-
-/// The settings that an adapter may use besides its own table.
-#[derive(Debug, Clone, Copy)]
-pub struct Site<'a> {
-    /// The guarded cluster.
-    pub cluster: &'a ClusterId,
-    /// The member this agent runs beside.
-    pub member: &'a MemberId,
-    /// The configuration file: relative paths start beside it.
-    pub file: &'a Path,
-    /// The probe settings.
-    pub probe: &'a ProbeConfig,
-    /// The member's process, where this agent runs it.
-    pub process: Option<&'a ProcessConfig>,
-    /// How long verifying may take, the stability window included.
-    pub verify: Duration,
-    /// The settings of the member's gate.
-    pub gate: &'a GateConfig,
-    /// The permission to start the member alone, for an adapter that executes declarations.
-    pub permits: &'a Permits,
-}
-
-impl Site<'_> {
-    pub(crate) fn permit_offers(&self) -> PermitOffers {
-        PermitOffers::new(self.permits.clone())
-    }
-
-    /// How long verifying may take, in milliseconds.
-    #[must_use]
-    pub fn verify_ms(&self) -> u128 {
-        self.verify.as_millis()
-    }
-
-    /// Returns whether a start and the whole stability window fit into the time to verify.
-    #[must_use]
-    pub fn covers(&self, start_ms: u64, stable_ms: u64) -> bool {
-        u128::from(start_ms) + u128::from(stable_ms) <= self.verify_ms()
-    }
-
-    /// Resolves `path` relative to the configuration file.
-    #[must_use]
-    pub fn path(&self, path: &Path) -> PathBuf {
-        self.file.parent().unwrap_or(Path::new(".")).join(path)
-    }
-}
 
 /// One table `[adapter.NAME]` as it was read.
 #[derive(Debug, Clone)]
@@ -249,4 +205,32 @@ pub enum AdapterConfigError {
     /// Two adapters execute the same kind.
     #[error("[adapter.{first}] and [adapter.{second}] both execute {kind}; keep one of them")]
     Twice { kind: Kind, first: String, second: String },
+}
+
+impl Program {
+    /// Checks the value of `key`. The command runs in the configuration file's folder.
+    pub(crate) fn configured(
+        site: &Site<'_>,
+        table: &Table,
+        key: &'static str,
+        words: &[String],
+    ) -> Result<Self, AdapterConfigError> {
+        let command = Self::in_directory(words, &site.path(Path::new(".")));
+        let command = command.ok_or_else(|| table.refuse(key, "[]", "it names no program"))?;
+        table.note_program(key, &command);
+        Ok(command.env("QUORATE_CLUSTER", site.cluster).env("QUORATE_MEMBER", site.member))
+    }
+}
+
+impl Service {
+    /// Returns the member, if the configuration around `table` names a manager.
+    pub(crate) fn of(site: &Site<'_>, table: &Table) -> Option<Self> {
+        Self::leaving(Remains::of(site, table.siblings()))
+    }
+}
+
+impl Peers {
+    pub(crate) fn of(site: &Site<'_>, table: &Table) -> Self {
+        Self::new(site, table.guarded().agent)
+    }
 }
