@@ -14,10 +14,9 @@ use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Precondition, PrepareRefused,
-    Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
+    PrepareRefused, Prepared, Verdict,
 };
-use quorate_node::adapters::Held;
 use tokio::sync::Mutex;
 
 use crate::seed::Seed;
@@ -139,7 +138,11 @@ impl Adapter for GuardedSystem {
         _: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         self.pause(100).await;
-        let held = if self.luck(action, 12).await == 0 { Held::No } else { Held::Yes };
+        let held = if self.luck(action, 12).await == 0 {
+            ConditionResult::No
+        } else {
+            ConditionResult::Yes
+        };
         let needed = Precondition { name: "needed".into(), held, fact: "as it looks".into() };
         Ok(Prepared {
             action: action.clone(),

@@ -13,10 +13,9 @@ use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Permits, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
+    Precondition, PrepareRefused, Prepared, Verdict,
 };
-use quorate_node::adapters::Held;
 use quorate_node::gate::stopper::Halted;
 use quorate_node::gate::{Means, Start};
 use quorate_node::host::Place;
@@ -78,7 +77,11 @@ impl Adapter for System {
         _: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         let (action, plan) = (action.clone(), plan.clone());
-        let needed = Precondition { name: "needed".into(), held: Held::Yes, fact: "always".into() };
+        let needed = Precondition {
+            name: "needed".into(),
+            held: ConditionResult::Yes,
+            fact: "always".into(),
+        };
         Ok(Prepared { action, plan, witness: witness("before"), preconditions: vec![needed] })
     }
 
