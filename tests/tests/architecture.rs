@@ -82,7 +82,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         deployment join proposal advice draft incarnation declare_dead hosts upgrade backup doctor \
+         upgrade deployment join proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (

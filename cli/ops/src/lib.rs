@@ -5,8 +5,8 @@
 //! commands take a console.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
-//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
-//! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`], [`join`], [`proposal`],
+//! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
 
 pub mod advice;
 pub mod amendment;

@@ -3,6 +3,7 @@
 pub(super) mod edit;
 pub(super) mod review;
 mod shared;
+pub(super) mod upgrade;
 
 use std::path::{Path, PathBuf};
 
@@ -126,7 +127,7 @@ pub(crate) struct NextArgs {
     /// Playbook to pin by its digest; it replaces one with the same id
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,
-    /// Raise the rules to the newest version; upgrade every coordinator and agent first
+    /// Raise the rules to the newest version, as `quorate upgrade` does without files
     #[arg(long)]
     upgrade: bool,
     /// Set the log's time back to this host's clock
@@ -140,7 +141,7 @@ pub(crate) struct ResetTimeArgs {
     /// An operator's key; repeat it for as many operators as an amendment needs
     #[arg(long = "key", value_name = "FILE", required = true)]
     keys: Vec<PathBuf>,
-    /// Also raise the rules to the newest version, which a charter of version 1 needs
+    /// Also raise the rules to the newest version, which a charter below version 4 needs
     #[arg(long)]
     upgrade: bool,
     #[command(flatten)]
@@ -318,9 +319,12 @@ fn successor(charter: &Charter, upgrade: bool) -> Result<Charter, Failure> {
 
 /// Makes `charter` set the log's time back to now, and returns that time.
 fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
-    if !charter.is_v2() {
-        return Err(Failure::usage("cannot reset the log's time under rules version 1")
-            .help("upgrade every coordinator and agent, then add --upgrade"));
+    if charter.is_upgrade_pending() {
+        let version = charter.version();
+        return Err(Failure::usage(format!(
+            "cannot reset the log's time under rules version {version}"
+        ))
+        .help("upgrade every coordinator and agent, then add --upgrade"));
     }
     let now = quorate_ops::clock::now()?;
     charter.set_reset_time(now);
@@ -456,14 +460,13 @@ pub(super) async fn send(
     args: &Submission,
     impact: Option<String>,
     env: &Env,
-) -> Result<impl crate::output::View + use<>, Failure> {
+) -> Result<ReviewedResult<v1::AmendCharterResponse>, Failure> {
     let session = env.session()?;
     let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
     // An outer command has shown the changes before its own prompt.
     let is_shown = env.printer.is_nested();
     let review = if is_shown { None } else { comparison.explain(&signed.statement, env).await? };
     let review = review.map(|(review, _)| review);
-    quorate_ops::upgrade::check_coordinators(&session, &signed.statement).await?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),
         validate_only,

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 4] = [
     ),
     ("Inspect", "doctor board decision incident evidence budget log playbook help"),
     ("Set up", "demo init system join coordinator agent gate notify completions man"),
-    ("Maintain", "charter key tls quorum data drill backup restore recover"),
+    ("Maintain", "charter upgrade key tls quorum data drill backup restore recover"),
 ];
 /// The width of the column of names, and of a line.
 const NAMES: usize = 14;

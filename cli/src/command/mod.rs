@@ -127,6 +127,8 @@ pub(crate) enum Command {
     /// Show, sign and amend the charter, which lists the keys and rules
     #[command(subcommand)]
     Charter(charter::Verb),
+    /// Raise the rules to the newest version; each operator runs this once the daemons are upgraded
+    Upgrade(charter::upgrade::UpgradeArgs),
     /// List, add and remove coordinators, and transfer leadership
     #[command(subcommand)]
     Quorum(quorum::Verb),
@@ -204,6 +206,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Action(verb) => block_on(action::run(verb, &env)),
         Command::Automation(verb) => block_on(automation::run(verb, &env)),
         Command::Charter(verb) => block_on(charter::run(verb, &env)),
+        Command::Upgrade(args) => block_on(charter::upgrade::run(&args, &env)),
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
         Command::DeclareDead(args) => block_on(Box::pin(declare_dead::run(&args, &env))),
         Command::Recover(verb) => recover::run(verb, &env),

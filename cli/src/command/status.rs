@@ -21,7 +21,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::output::{self, Format, View};
 use crate::view::settlement::{OpenSettlement, Unheard};
-use crate::view::status::StatusPage;
+use crate::view::status::{DueUpgrade, StatusPage};
 use crate::view::verdict;
 
 /// The time that the remaining coordinators get for their verdicts, after there was no quorum.
@@ -287,6 +287,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
     });
     let settlement = OpenSettlement::of(unsettled);
     let (recovery, conditions) = recovery(session, &status, &readings, env).await;
+    let upgrade = DueUpgrade::of(&status, context);
     let context = context.map(str::to_owned);
     let unheard = Unheard::of(&status);
     StatusPage {
@@ -297,6 +298,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         restrictions,
         settlement,
         unheard,
+        upgrade,
         context,
     }
 }

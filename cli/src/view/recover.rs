@@ -98,6 +98,9 @@ pub(crate) struct PlanView {
     abandons: Vec<AbandonView>,
     /// For each cluster, the leaf up to which the agents' reports of joins are carried over.
     roster_known: BTreeMap<String, u64>,
+    /// The effects of a higher rules version. They follow from the signed charter, unlike the report.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    upgrade: Vec<String>,
     /// Whether `declare-dead` shows it, which lacks the options of `recover plan`.
     #[serde(skip)]
     is_guided: bool,
@@ -134,6 +137,7 @@ impl PlanView {
         let known = known.filter(|(_, index)| *index > LeafIndex::MIN);
         Self {
             is_guided: false,
+            upgrade: plan.upgrade(),
             abandons: abandons.collect(),
             roster_known: known
                 .map(|(cluster, index)| (cluster.to_string(), index.get()))
@@ -183,6 +187,7 @@ impl PlanView {
 
     fn side_effects(&self) -> Vec<String> {
         let mut lines = Vec::from_iter(self.wipe_old_hosts.then(|| WIPE.to_owned()));
+        lines.extend(self.upgrade.iter().cloned());
         lines.extend(self.report.settlement.iter().flat_map(super::settlement::attest_plan));
         lines.extend(self.settles.iter().map(|line| format!("You settle {line}")));
         lines.extend(self.abandons.iter().map(|it| {
@@ -248,6 +253,7 @@ impl View for PlanView {
         for it in &report.obstacles {
             paper.line(format_args!("{} would wait for {}: {}", it.cluster, it.cause, it.remedy));
         }
+        warn(paper, &self.upgrade);
         warn(paper, &report.warnings);
         warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());
         report.settlement.iter().for_each(|it| draw_listing(it, self.is_guided, paper));

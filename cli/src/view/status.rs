@@ -1,8 +1,10 @@
 //! The status page: the verdicts, what is in force, the members, the coordinators, and the advice.
 
+use quorate_attest::charter::Version;
 use quorate_attest::reading::Cause;
 use quorate_attest::wording::FirstStep;
-use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor};
+use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor, in_context};
+use quorate_ops::upgrade;
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
     MemberStatus, ServiceState,
@@ -223,9 +225,29 @@ pub(crate) struct StatusPage {
     /// The clusters of a recovered log whose agents are all silent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unheard: Option<Unheard>,
+    /// The upgrade, while the charter lacks the newest rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<DueUpgrade>,
     /// The caller's `--context`, which suggested commands repeat.
     #[serde(skip)]
     pub context: Option<String>,
+}
+
+/// The reason and the command for raising the rules.
+#[derive(Serialize)]
+pub(crate) struct DueUpgrade {
+    /// Whether nothing is decided meanwhile.
+    pending: bool,
+    why: String,
+    command: String,
+}
+
+impl DueUpgrade {
+    pub(crate) fn of(status: &GetStatusResponse, context: Option<&str>) -> Option<Self> {
+        let version = Version::from_number(status.machine_version).filter(|_| status.epoch > 0)?;
+        let (why, command) = (upgrade::notice(version)?, in_context(upgrade::COMMAND, context));
+        Some(Self { pending: version < Version::OLDEST_DECIDING, why, command })
+    }
 }
 
 impl View for StatusPage {
@@ -234,6 +256,11 @@ impl View for StatusPage {
         // An open settlement withholds the advice, and comes before any of it.
         let settle = self.settlement.as_ref().map(|_| quorate_ops::settle::COMMAND);
         verdict::draw(paper, &self.readings, (&self.recovery, settle), context);
+        if let Some(DueUpgrade { pending, why, command }) = &self.upgrade {
+            let (tone, sign) = if *pending { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
+            let text = paper.tone(tone, format!("{sign} {why}. Each operator runs: {command}"));
+            paper.line(text);
+        }
         draw_status(&self.status, &self.readings, &self.restrictions, &self.conditions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
@@ -244,10 +271,7 @@ impl View for StatusPage {
                 && recovery.survivors.iter().any(|survivor| survivor.recommended)
                 && let Ok(cluster) = recovery.cluster.parse()
             {
-                let guide = quorate_ops::advice::in_context(
-                    &FirstStep::DeclareDead.command(&cluster),
-                    context,
-                );
+                let guide = in_context(&FirstStep::DeclareDead.command(&cluster), context);
                 paper.line(format_args!(
                     "If nothing else helps and one member has to go on alone, `{guide}` guides you."
                 ));

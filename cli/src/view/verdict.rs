@@ -46,7 +46,9 @@ pub(super) fn draw(
         let awaits_hosts = advice.is_some_and(|it| it.quorum_lost)
             && first.is_some_and(|step| step.action == Action::RunAgent);
         let is_cure = first.is_some_and(|step| matches!(step.operation, "cure" | "repair"));
-        if verdict.first_step() == Some(FirstStep::DeclareDead) && awaits_hosts {
+        if let Some(upgrade) = first.filter(|step| step.action == Action::Upgrade) {
+            return upgrade.command.clone();
+        } else if verdict.first_step() == Some(FirstStep::DeclareDead) && awaits_hosts {
             return reach_hosts(Some(command));
         } else if verdict.first_step() == Some(FirstStep::DeclareDead)
             && verdict.state() == ServiceState::Degraded

@@ -58,6 +58,7 @@ pub enum Reason {
     FirstStart,
     ColdStart { absent: Vec<MemberId> },
     HostStaysMissing,
+    UpgradePending,
 
     // Emptied, rolled-back or foreign data.
     RunsOnWrongData(DiskClass),
@@ -83,7 +84,6 @@ pub enum Reason {
     OnlyCopyFails,
     HasNewestData,
     SecondChoiceNeedsAgent(Vec<MemberId>),
-    SecondChoiceNeedsUpgrade,
 
     // A missing member.
     Stopped,

@@ -106,6 +106,27 @@ impl Operation {
         PlannedStep { operation: self, when: When::Now, reason, cautions: Vec::new() }
     }
 
+    /// Returns whether the coordinators refuse the operation while an upgrade is pending.
+    pub(super) const fn needs_newer_rules(&self) -> bool {
+        matches!(
+            self,
+            Self::Restart(..)
+                | Self::Adopt(_)
+                | Self::Declare(_)
+                | Self::Start { .. }
+                | Self::Rejoin(_)
+                | Self::SetAside(_)
+                | Self::Readmit(_)
+                | Self::Failover(_)
+                | Self::Isolate(_)
+                | Self::Vote { .. }
+                | Self::Reissue { .. }
+                | Self::Abandon { .. }
+                | Self::Remove { .. }
+                | Self::Join { .. }
+        )
+    }
+
     /// Returns the member that the operation concerns.
     pub const fn member(&self) -> Option<&MemberId> {
         match self {

@@ -112,7 +112,8 @@ const SKEW: &[Field] = &[("", Syntax::Duration, "largest difference between two 
 const MAX_AGE: &[Field] =
     &[("", Syntax::Duration, "oldest log head on which a member or an action may start")];
 const FAULTS: &[Field] = &[("", Syntax::Count, "Byzantine coordinators tolerated")];
-const VERSION: &[Field] = &[("", Syntax::OneOf(&["1", "2", "3", "4"]), "rules version; unset: 1")];
+const VERSION: &[Field] =
+    &[("", Syntax::OneOf(&["1", "2", "3", "4", "5"]), "rules version; unset: 1")];
 const CLASS: &[Field] = &[
     ("share", Syntax::Fraction, "share of the electorate that approvals must exceed"),
     ("min-approvals", Syntax::Count, "fewest approvals"),

@@ -9,6 +9,7 @@ mod keys;
 mod parties;
 mod review;
 mod risk;
+pub(crate) mod rules;
 mod settings;
 mod watched;
 
@@ -33,7 +34,7 @@ pub async fn current(session: &Session) -> Result<Charter, Failure> {
     session.charter().await
 }
 
-/// Returns the same charter for the next epoch, without a settlement that has taken effect.
+/// Returns the same charter for the next epoch, without the lines that applied only to its own amendment.
 ///
 /// # Errors
 /// The epoch is the highest possible one.
@@ -45,6 +46,7 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
     if next.is_v3() {
         next.drop_settlement();
     }
+    next.set_upgrade_without(&[]);
     Ok(next)
 }
 

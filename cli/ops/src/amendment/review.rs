@@ -9,7 +9,7 @@ use quorate_node::playbook::Playbook;
 use serde::Serialize;
 
 use super::risk::{Risk, RiskKind, risks};
-use super::{parties, settings, watched};
+use super::{parties, rules, settings, watched};
 use crate::names::last;
 
 /// One value that differs between two charters.
@@ -31,6 +31,9 @@ pub struct Review {
     pub changes: Vec<Change>,
     /// The clusters whose wait from a declaration's approval to the survivor's start changes.
     pub recovery_waits: Vec<Change>,
+    /// What a higher rules version changes.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rules: Vec<String>,
     /// The risks that the new charter has and the old one has not.
     pub warnings: Vec<String>,
 }
@@ -65,13 +68,8 @@ impl Review {
             added.map(|risk| format!("{}; {}", risk.message, risk.fix)).collect();
         warnings.extend(parties::warnings(old, new));
         warnings.extend(watched::warnings(old, new));
-        if new.version() > old.version() {
-            warnings.push(format!(
-                "rules version {} cannot be undone; upgrade every coordinator and agent first",
-                new.version()
-            ));
-        }
-        Self { changes, recovery_waits, warnings }
+        warnings.extend(rules::warnings(old, new));
+        Self { changes, recovery_waits, rules: rules::changes(old, new), warnings }
     }
 
     /// Formats the changes and the warnings, one per line.
@@ -90,6 +88,7 @@ impl Review {
             let [before, after] = [before, after].map(|wait| wait.as_deref().unwrap_or(""));
             format!("a survivor of {name} starts {after} after approval, instead of {before}")
         }));
+        lines.extend(self.rules.iter().cloned());
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         lines
     }

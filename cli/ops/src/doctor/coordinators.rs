@@ -9,6 +9,7 @@ use quorate_proto::pb::v1::HostStatus;
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, Survey, millis};
 use crate::advice::read::AGE_MAX_SECONDS;
+use crate::upgrade;
 
 const ALL: &str = "coordinators";
 /// A store that has used more of its quota is a warning.
@@ -73,6 +74,16 @@ fn versions(survey: &Survey, findings: &mut Findings) {
         let fix = "finish the upgrade, one process at a time";
         findings.add(result, "version", &format!("coordinator/{id}"), message, fix);
     }
+}
+
+/// Checks that the charter has the newest rules.
+pub(super) fn rules(charter: &Charter, findings: &mut Findings) {
+    let Some(message) = upgrade::notice(charter.version()) else {
+        return findings.pass("version", "charter", "it has the newest rules");
+    };
+    let result = if charter.is_upgrade_pending() { Outcome::Failed } else { Outcome::Warning };
+    let fix = format!("each operator runs `{}`", upgrade::COMMAND);
+    findings.add(result, "version", "charter", message, fix);
 }
 
 /// Checks the configured coordinators when no charter is known.

@@ -86,6 +86,7 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
     if let Some(charter) = &charter {
         let playbooks = request.playbooks.iter().map(|it| playbook::read_for(it, Some(charter)));
         let playbooks: Vec<Playbook> = playbooks.collect::<Result<_, _>>()?;
+        coordinators::rules(charter, &mut findings);
         coordinators::check(&survey, charter, &mut findings);
         clocks::check(&survey, charter, &mut findings);
         clusters::check(&survey, charter, &inspected, &mut findings).await;

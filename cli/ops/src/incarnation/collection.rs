@@ -20,9 +20,9 @@ use crate::failure::{Failure, chain};
 use crate::session::Context;
 
 const FORMAT_PREFIX: &str = "quorate-collection/";
-const FORMAT_1: &str = "quorate-collection/v1\n";
-/// Adds readings, roster reports, applied incarnations, `replacedBy` and listeners.
-const FORMAT_2: &str = "quorate-collection/v2\n";
+const FORMAT: &str = "quorate-collection/v2\n";
+/// Earlier releases wrote this one, which lacks the optional fields.
+const OLDER_FORMAT: &str = "quorate-collection/v1\n";
 /// The longest line of JSON.
 const SUMMARY_BYTES_MAX: u64 = 16 << 20;
 
@@ -94,17 +94,7 @@ impl LostLeaf {
 impl Collection {
     /// Writes the two lines before the export.
     pub(super) fn write(&self, out: &mut impl Write) -> std::io::Result<()> {
-        writeln!(out, "{}{}", self.format(), serde_json::to_string(self)?)
-    }
-
-    /// Returns the oldest format that holds this collection, so that older programs can read it.
-    fn format(&self) -> &'static str {
-        let is_first = self.readings.is_empty()
-            && self.roster_reports.is_empty()
-            && self.applied.is_empty()
-            && self.replaced_by.is_none()
-            && self.listeners.is_empty();
-        if is_first { FORMAT_1 } else { FORMAT_2 }
+        writeln!(out, "{FORMAT}{}", serde_json::to_string(self)?)
     }
 }
 
@@ -222,7 +212,7 @@ impl Log {
 
 /// Returns whether the file begins like a collection.
 pub(super) fn is_collection(path: &Path) -> bool {
-    let mut begin = [0; FORMAT_1.len()];
+    let mut begin = [0; FORMAT.len()];
     let read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut begin));
     read.is_ok() && is_format(&begin)
 }
@@ -254,7 +244,7 @@ pub fn agent_addresses(files: &[PathBuf], context: &Context) -> Vec<String> {
 }
 
 fn is_format(line: &[u8]) -> bool {
-    [FORMAT_1, FORMAT_2].iter().any(|format| line == format.as_bytes())
+    [FORMAT, OLDER_FORMAT].iter().any(|format| line == format.as_bytes())
 }
 
 /// Opens a collection or an export, positioned at the export.
@@ -278,13 +268,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_need_version_2() {
+    fn both_formats_are_read() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
-        for (name, format, listeners) in
-            [("recovery/collection", FORMAT_1, 0), ("recovery-2/listeners.collection", FORMAT_2, 1)]
+        for (name, listeners) in
+            [("recovery/collection", 0), ("recovery-2/listeners.collection", 1)]
         {
             let collection = Log::read(&fixtures.join(name)).unwrap().collection.unwrap();
-            assert_eq!((collection.format(), collection.listeners.len()), (format, listeners));
+            assert_eq!(collection.listeners.len(), listeners);
         }
     }
 }

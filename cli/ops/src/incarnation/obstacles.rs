@@ -31,7 +31,7 @@ const REASONS: &[(&str, &str)] = &[
     ),
 ];
 const SURVIVOR_KNOWN: &str = "survivor-known";
-/// The reason for that rule under a charter that cannot carry the reports.
+/// The reason for that rule if the reports cover the survivor, but not the whole roster.
 const REPORTED: &str = "the agent of an older member reported the survivor before the loss";
 
 /// Finds what would block `bundle`, and adds the overrides that lift it.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, Nonce, Origin, Sentence};
 use quorate_attest::key::VerifierKey;
@@ -25,7 +25,8 @@ use crate::proposal::last_known::LastKnown;
 use crate::signing;
 
 /// Builds an unsigned plan from survivors' collections, and any plain exports. The new charter lists
-/// exactly the survivors. The same inputs give the same plan, so a repeat conflicts with no signature.
+/// exactly the survivors, and has the newest rules, because older ones may decide nothing.
+/// The same inputs give the same plan, so a repeat conflicts with no signature.
 ///
 /// # Errors
 /// A file does not verify or lacks the `pinned` charter, the logs contradict each other, or there is
@@ -60,7 +61,7 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
     let history = &kept.export.history;
     let origin = next_origin(history, &reason)?;
     let keys = survivors.into_values().map(|(key, _)| key).collect();
-    let plain = successor(history.charter(), origin.clone(), keys)?;
+    let plain = successor(history.charter(), Version::LATEST, origin.clone(), keys)?;
     let notes: Vec<String> = collections.iter().flat_map(|it| it.roster_reports.clone()).collect();
     let (reports, mut charter) = (Reports::verify(&notes, kept), plain.clone());
     reports.carry(history, &mut charter);

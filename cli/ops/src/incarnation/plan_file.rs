@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::incarnation::Release;
@@ -25,6 +25,7 @@ use super::report::Report;
 use super::roster::{self, Reports};
 use super::settled::is_derived;
 use super::survivors::Fate;
+use crate::amendment::rules;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
 use crate::proposal::bundle::Bundle;
@@ -32,12 +33,9 @@ use crate::proposal::last_known::LastKnown;
 use crate::proposal::{former, start_wait};
 use crate::signing::Signer;
 
-const FORMAT_1: &str = "quorate-recovery-plan/v1";
-/// Adds roster reports, abandons, overrides and readings, and to the report `obstacles`,
-/// `settlement`, `restored` and `declared`.
-const FORMAT_2: &str = "quorate-recovery-plan/v2";
-/// Adds the members' marks to the readings.
-const FORMAT_3: &str = "quorate-recovery-plan/v3";
+const FORMAT: &str = "quorate-recovery-plan/v3";
+/// Earlier releases wrote these. Each later format only adds fields.
+const OLDER_FORMATS: [&str; 2] = ["quorate-recovery-plan/v1", "quorate-recovery-plan/v2"];
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
 
@@ -85,33 +83,17 @@ struct Stored {
     roster_reports: Vec<String>,
 }
 
-impl Stored {
-    /// Returns the oldest format that holds this plan, so that older programs can sign it. Overrides
-    /// come with obstacles.
-    fn format(&self) -> &'static str {
-        if self.declarations.iter().any(Bundle::has_marks) {
-            return FORMAT_3;
-        }
-        let is_first = self.abandons.is_empty()
-            && self.roster_reports.is_empty()
-            && !self.declarations.iter().any(|it| it.is_left_behind() || it.has_readings())
-            && self.report.obstacles.is_empty()
-            && self.report.settlement.is_none()
-            && !self.report.restored
-            && self.report.declared.is_empty();
-        if is_first { FORMAT_1 } else { FORMAT_2 }
-    }
-}
-
-/// Returns the charter that follows `old` under `origin`, with only these coordinators.
+/// Returns the charter that follows `old` under `origin`, with only these coordinators. Its rules are
+/// raised to `version`.
 pub(super) fn successor(
     old: &Charter,
+    version: Version,
     origin: Origin,
     coordinator: Vec<VerifierKey>,
 ) -> Result<Charter, Failure> {
     let count = u32::try_from(coordinator.len()).unwrap_or(u32::MAX);
     let faults = old.faults.min(count.saturating_sub(1) / 3);
-    let charter = Charter {
+    let mut charter = Charter {
         origin,
         epoch: old.epoch.next().unwrap_or(old.epoch),
         previous: Some(old.id()),
@@ -122,6 +104,9 @@ pub(super) fn successor(
         log: Vec::new(),
         ..old.clone()
     };
+    if version > old.version() {
+        charter.set_version(version);
+    }
     Charter::parse(&charter.text()).map_err(|why| {
         refused(format!("the survivors give no valid charter: {}", chain(&why)))
             .help("plan with the collections of 1 to 5, or 7, different coordinators")
@@ -165,8 +150,8 @@ impl Plan {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let value: serde_json::Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
         let format = value.get("format").and_then(serde_json::Value::as_str);
-        if !matches!(format, Some(FORMAT_1 | FORMAT_2 | FORMAT_3)) {
-            return Err(format!("this release reads only the formats {FORMAT_1} to {FORMAT_3}"));
+        if !format.is_some_and(|it| it == FORMAT || OLDER_FORMATS.contains(&it)) {
+            return Err(format!("this release reads only the formats up to {FORMAT}"));
         }
         let stored: Stored = serde_json::from_value(value).map_err(|why| why.to_string())?;
         let previous = Charter::parse(&stored.previous_charter).map_err(|why| chain(&why))?;
@@ -194,8 +179,9 @@ impl Plan {
             }
         }
         let (statement, charter) = (plan.incarnation(), plan.charter());
-        let derived =
-            successor(&plan.previous, statement.origin.clone(), charter.coordinator.clone());
+        let (origin, keys) = (statement.origin.clone(), charter.coordinator.clone());
+        // A stored plan has the version that was the newest when it was made, or the kept one.
+        let derived = successor(&plan.previous, charter.version(), origin, keys);
         let suspended: BTreeSet<u64> = statement.suspensions().iter().map(|(id, _)| *id).collect();
         let is_consistent = derived
             .is_ok_and(|it| is_derived(&roster::with_lines_of(it, charter), charter))
@@ -221,8 +207,8 @@ impl Plan {
 
     /// Returns the content of the plan's file.
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, Failure> {
-        let mut stored = Stored {
-            format: String::new(),
+        let stored = Stored {
+            format: FORMAT.to_owned(),
             incarnation: to_text(&self.incarnation),
             charter: to_text(&self.charter),
             previous_charter: self.previous.text(),
@@ -231,7 +217,6 @@ impl Plan {
             abandons: self.abandons.clone(),
             roster_reports: self.roster_reports.clone(),
         };
-        stored.format = stored.format().to_owned();
         let text = serde_json::to_string_pretty(&stored);
         let text = text.map_err(|why| refused(format!("cannot encode the plan: {why}")))?;
         Ok(format!("{text}\n").into_bytes())
@@ -427,6 +412,18 @@ impl Plan {
     /// Returns the last charter of the kept log.
     pub fn previous_charter(&self) -> &Charter {
         &self.previous
+    }
+
+    /// Tells the signers that the plan raises the rules, if it does.
+    pub fn upgrade(&self) -> Vec<String> {
+        let (old, new) = (self.previous.version(), self.charter().version());
+        let raise = (new > old).then(|| {
+            format!(
+                "this plan raises the rules from version {old} to {new}; every coordinator and \
+                 agent that goes on needs this program"
+            )
+        });
+        raise.into_iter().chain(rules::warnings(&self.previous, self.charter())).collect()
     }
 
     /// Returns the report.

@@ -115,10 +115,6 @@ impl Report {
                  not follow needs `quorate agent enrol`. Add a newer collection or export if there is one"
             ));
         }
-        if !history.charter().is_v2() {
-            let old = "agents of the first release cannot follow fewer than three coordinators";
-            warnings.push(format!("{old}; upgrade them"));
-        }
         if survivors.iter().any(|one| one.restored) {
             let risk = "a restore suspends no old host, so together they would certify the old log";
             warnings.push(format!(

@@ -46,7 +46,7 @@ impl Reports {
     pub(super) fn carry(&self, history: &History, next: &mut Charter) {
         for cluster in history.charter().cluster.iter().map(|line| &line.name) {
             let known = self.known(history, cluster);
-            if next.is_v3() && known > Self::default().known(history, cluster) {
+            if known > Self::default().known(history, cluster) {
                 next.set_roster_known(cluster, known);
             }
         }

@@ -71,7 +71,10 @@ impl Plan {
         let unchanged = || self.charter().settle(&Settlement::default());
         let mut charter = settled.map_or_else(unchanged, Ok).map_err(|why| refused(chain(&why)))?;
         if !self.previous_charter().is_v3() {
-            self.announce_version(&mut statement)?;
+            statement.raise_version().map_err(|why| {
+                Failure::usage(format!("--reason and the list of survivors do not fit: {why}"))
+                    .help("shorten the reason")
+            })?;
         }
         // Another settlement of the same recovery is another log.
         let digest = Digest::of(format!("{}\n{number}\n", charter.id()).as_bytes());
@@ -99,19 +102,6 @@ impl Plan {
             self.report.settlement = applied.report.settlement;
         }
         is_applied
-    }
-
-    fn announce_version(&mut self, statement: &mut IncarnationStatement) -> Result<(), Failure> {
-        statement.raise_version().map_err(|why| {
-            Failure::usage(format!("--reason and the list of survivors do not fit: {why}"))
-                .help("shorten the reason")
-        })?;
-        self.report.warnings.push(format!(
-            "this plan raises the rules from version {} to 3, which a settlement or a skipped \
-             incarnation needs; upgrade every coordinator and agent, or it cannot follow the log",
-            self.previous_charter().version()
-        ));
-        Ok(())
     }
 
     fn replay(&self, files: &[PathBuf]) -> Result<Replay, Failure> {

@@ -9,7 +9,6 @@ use super::declare::Declare;
 use super::plan_file::Plan;
 use crate::failure::Failure;
 use crate::proposal::bundle;
-use crate::proposal::declare::UPGRADE;
 
 /// The fate of a member's host under a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,7 +142,9 @@ fn check(
         return Err(Failure::usage(format!(
             "{member} is declared dead, so it cannot be the survivor"
         ))
-        .help(format!("choose another --survivor. Or plan with --no-declaration, and {UPGRADE}")));
+        .help(
+            "choose another --survivor, or plan with --no-declaration and follow `quorate status`",
+        ));
     }
     Ok(())
 }

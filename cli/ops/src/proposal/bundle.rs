@@ -338,16 +338,6 @@ impl Bundle {
         })
     }
 
-    /// Returns whether it holds readings, which a plan of version 1 cannot store.
-    pub(crate) fn has_readings(&self) -> bool {
-        !self.known.readings.is_empty()
-    }
-
-    /// Returns whether it holds marks, which a plan of version 2 cannot store.
-    pub(crate) fn has_marks(&self) -> bool {
-        !self.known.data.is_empty()
-    }
-
     /// Returns the proposal.
     pub fn proposal(&self) -> &Proposal {
         self.ballot.proposal()

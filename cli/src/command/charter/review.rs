@@ -144,7 +144,7 @@ impl View for Review {
 
 /// A result with the review that a person saw on standard error, for programs.
 #[derive(Serialize)]
-pub(super) struct ReviewedResult<V> {
+pub(in crate::command) struct ReviewedResult<V> {
     #[serde(flatten)]
     pub(super) result: V,
     #[serde(skip_serializing_if = "Option::is_none")]

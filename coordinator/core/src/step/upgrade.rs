@@ -15,6 +15,7 @@ impl Step<'_> {
     ///
     /// That is each coordinator and each agent that both charters list, except the agents of
     /// tombstoned members. An older program would stop at the first leaf that it cannot read.
+    /// The charter may name lost coordinators, if the others are enough to certify it.
     pub(super) fn check_upgrade(&self, next: &Charter) -> Result<(), Rejection> {
         let history = self.ledger()?.history();
         let (current, version) = (history.charter(), next.version());
@@ -22,10 +23,13 @@ impl Step<'_> {
             return Ok(());
         }
         let needed = Some(MachineVersion(version.number()));
+        let supports = |id: &u64| self.state.versions.supported_by(*id) >= needed;
+        let can_certify = next.node_ids().filter(supports).count() >= next.threshold as usize;
+        let is_lost = |id: &u64| can_certify && next.upgrades_without().any(|lost| lost == *id);
         let coordinators = next
             .node_ids()
             .filter(|id| current.node_ids().any(|known| known == *id))
-            .filter(|id| self.state.versions.supported_by(*id) < needed)
+            .filter(|id| !supports(id) && !is_lost(id))
             .map(|id| format!("coordinator {id}"));
         let agents = next
             .agent
@@ -53,7 +57,7 @@ impl Step<'_> {
             rule: "UpgradeIncomplete".to_owned(),
             why: format!(
                 "no support for rules version {version} was reported by {}; upgrade and start \
-                 them, or remove them from the charter, then submit the amendment again",
+                 them, or run `quorate upgrade`, which can go on without lost hosts",
                 named.join(", ")
             ),
         })

@@ -82,6 +82,8 @@ fn of_machine(machine: &Machine, now: LogTime, with_hashes: bool) -> GetStatusRe
     let charter = ledger.charter();
     status.origin = ledger.history().origin().to_string();
     status.epoch = charter.epoch.get();
+    let supported = |id| Some((id, machine.state().versions().supported_by(id)?.0));
+    status.supported_versions = charter.node_ids().filter_map(supported).collect();
     status.charter_id = ledger.history().charter_id().to_string();
     status.coordinators = charter.coordinators();
     status.faults = charter.faults;

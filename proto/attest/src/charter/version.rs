@@ -8,6 +8,8 @@ use crate::remediation::Kind;
 
 /// The name of the rule that selects the version.
 pub const VERSION_RULE: &str = "version";
+/// The name of the rule that lists the lost coordinators for which an upgrade does not wait.
+const WITHOUT_RULE: &str = "upgrade-without";
 
 impl Charter {
     /// Returns the version of the rules under this charter.
@@ -70,6 +72,23 @@ impl Charter {
             .expect("both words are valid by construction");
     }
 
+    /// Lists the lost coordinators for which the amendment to this charter does not wait (rules
+    /// version 5).
+    pub fn upgrades_without(&self) -> impl Iterator<Item = u64> {
+        let lines = self.rule.iter().filter(|line| self.is_v5() && is_without(line));
+        lines.flat_map(|line| line.value.as_str().split(',')).filter_map(crate::text::decimal)
+    }
+
+    /// Sets the list of [`Self::upgrades_without`]. An empty one removes the line.
+    pub fn set_upgrade_without(&mut self, coordinators: &[u64]) {
+        self.rule.retain(|line| !is_without(line));
+        let ids = Vec::from_iter(coordinators.iter().map(u64::to_string)).join(",");
+        if !ids.is_empty() {
+            self.rule.extend(RuleLine::read(&format!("* {WITHOUT_RULE} {ids}")));
+            self.rule.sort_by_cached_key(ToString::to_string);
+        }
+    }
+
     /// Refuses a `version` line for a single cluster, or of a version that this build lacks.
     pub(super) fn check_version(&self) -> Result<(), CharterError> {
         match self.rule.iter().filter(is_version).find(|line| version_of(line).is_none()) {
@@ -81,6 +100,10 @@ impl Charter {
 
 fn is_version(line: &&RuleLine) -> bool {
     line.rule.as_str() == VERSION_RULE
+}
+
+fn is_without(line: &RuleLine) -> bool {
+    line.scope == Scope::All && line.rule.as_str() == WITHOUT_RULE
 }
 
 fn version_of(line: &RuleLine) -> Option<Version> {

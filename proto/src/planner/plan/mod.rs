@@ -15,6 +15,7 @@ mod start;
 mod watched;
 mod wrong_data;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::wording::FirstStep;
 
 use super::member::Member;
@@ -110,6 +111,10 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
         }
     }
     least_harm::mark_last_resort(&mut plan.steps);
+    let is_pending = state.answers.charter.as_ref().is_some_and(Charter::is_upgrade_pending);
+    if is_pending && plan.steps.iter().any(|step| step.operation.needs_newer_rules()) {
+        plan.steps.insert(0, Operation::Upgrade.because(Reason::UpgradePending));
+    }
     Some(plan)
 }
 

@@ -1,7 +1,6 @@
 //! The plan once a declaration has left tombstones, and no other member can be the survivor.
 
 use super::{RecoveryPlan, run_agent, start};
-use crate::pb::v1::DecisionState;
 use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Caution, Reason, Situation};
 use crate::planner::state::ClusterState;
@@ -35,23 +34,17 @@ impl ClusterState {
             it.is_dead() && it.has_agent() && !it.is_emptied() && !self.is_ruled_out(it)
         });
         let best = self.best_survivor(candidates, None);
-        let never_started = self.failed_declaration().is_some_and(|decision| {
-            matches!(decision.state(), DecisionState::Voided | DecisionState::None)
-        });
-        let is_allowed =
-            never_started || self.answers.charter.as_ref().is_some_and(|it| it.is_v3());
         let (failed, lost): (Vec<_>, Vec<_>) =
             self.voters().into_iter().partition(|member| self.is_ruled_out(member));
         let mut steps = Vec::from_iter(lost.iter().filter_map(|member| self.regain(member)));
         match best {
-            Some(best) if is_allowed => {
+            Some(best) => {
                 for mut step in self.towards_declaration(best, !lost.is_empty()) {
                     let former = self.answers.status.survivor.clone();
                     step.warn(Caution::SecondChoice { survivor: best.id.clone(), former });
                     steps.push(step);
                 }
             }
-            Some(_) => steps.push(Operation::Upgrade.because(Reason::SecondChoiceNeedsUpgrade)),
             None => {
                 let dead = ids(&self.select(Member::is_dead));
                 steps.push(run_agent(None, Reason::SecondChoiceNeedsAgent(dead)));
@@ -66,10 +59,7 @@ impl ClusterState {
         }
         let situation = self.unless_failed(Situation::SurvivorsLost(ids(&self.voters())));
         let members = self.select(|member| !member.status.removed);
-        Some(
-            RecoveryPlan::new(situation, true, steps)
-                .comparing(members, best.filter(|_| is_allowed)),
-        )
+        Some(RecoveryPlan::new(situation, true, steps).comparing(members, best))
     }
 
     /// Returns the step that brings back a member with newer data than the tombstoned ones.

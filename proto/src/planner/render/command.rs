@@ -158,7 +158,7 @@ impl Renderer {
                 )
             }
             Operation::PermitHosts => self.calling(quorate("hosts permit")),
-            Operation::Upgrade => quorate("charter next").flag("--upgrade"),
+            Operation::Upgrade => quorate("upgrade"),
             Operation::Collect => quorate("recover collect").option("--out", "survivor.collection"),
         };
         command.arguments().into_iter().map(str::to_owned).collect()

@@ -404,12 +404,9 @@ impl Renderer {
                  host, then run `quorate status`:",
                 names(members)
             ),
-            Reason::SecondChoiceNeedsUpgrade => format!(
-                "A member that was declared dead can be the survivor only under rules version 3. \
-                 {KEEP} Upgrade every coordinator and agent. Save this draft, have two operators \
-                 run `quorate charter sign` on it, submit it with `quorate charter amend`, and run \
-                 `quorate status` again:"
-            ),
+            Reason::UpgradePending => "Nothing is decided under this charter's old rules. Before \
+                 any step below that needs a vote, each operator runs:"
+                .to_owned(),
 
             Reason::Stopped => format!("If the data of {name} is intact, start it on its host:"),
             Reason::Held => format!("{name} is held. If its data is intact, {RELEASE}"),
