@@ -76,7 +76,7 @@ fn operator_statements_alone_stop_growing_and_none_is_accepted_twice() {
     const FULL: u64 = 21_000;
     let World { charter, operators, .. } = World::of_fixed_keys().unwrap();
     let (mut charter, now) = (charter.statement, LogTime::new(1_790_000_000_000).unwrap());
-    charter.set_version(Version::V2);
+    charter.set_version(Version::LATEST);
     let pause = |nth: u64| Pause {
         origin: charter.origin.clone(),
         epoch: charter.epoch,

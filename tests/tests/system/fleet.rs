@@ -99,7 +99,7 @@ fn assert_names(refused: &Output, limit: &str) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "takes a minute"]
 async fn a_fleet_of_100_clusters_and_1000_agents_starts_decides_and_is_amended() {
-    let mut deployment = counted(Version::V2);
+    let mut deployment = counted(Version::LATEST);
     refound(&mut deployment, |charter| {
         grow(charter, "chain", 200);
         (0..98).for_each(|at| grow(charter, &format!("db{at}"), if at < 13 { 9 } else { 8 }));
@@ -182,7 +182,7 @@ fn init_writes_200_fully_qualified_members_and_refuses_201_by_the_limits_name() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_1_cluster_past_its_limit_raises_an_alarm_and_may_only_shrink() {
+async fn a_version_1_cluster_past_its_limit_raises_an_alarm_until_its_upgrade() {
     let mut deployment = counted(Version::V1);
     refound(&mut deployment, |charter| grow(charter, "chain", 17));
     deployment.start_coordinators();
@@ -191,23 +191,22 @@ async fn a_version_1_cluster_past_its_limit_raises_an_alarm_and_may_only_shrink(
         String::from_utf8(deployment.quorate("o1", &["status"]).stdout).expect("a text")
     };
     let shown = status(&deployment);
-    for words in ["charter-limit", "chain has 17 members", "quorate charter next --upgrade"] {
+    for words in ["charter-limit", "chain has 17 members", "quorate upgrade"] {
         assert!(shown.contains(words), "{shown}");
     }
-    let mut charter = next(&deployment);
-    grow(&mut charter, "chain", 1);
-    assert_names(&amend(&mut deployment, charter).expect_err("18"), "`members-per-cluster` is 16");
-    let mut charter = next(&deployment);
-    let last = host("chain", 16);
-    charter.member.retain(|line| line.member.as_str() != last);
-    charter.agent.retain(|line| line.member.as_str() != last);
-    amend(&mut deployment, charter).expect("16 members");
+    let agents = deployment.charter.statement.agent.iter().map(|line| &line.member);
+    let lost = Vec::from_iter(agents.map(|member| format!("agent/{member}"))).join(",");
+    let upgrade = ["upgrade", "--lost", &lost, &format!("--confirm={}", deployment.network)];
+    for operator in ["o1", "o2"] {
+        let has_signed = || deployment.quorate(operator, &upgrade).status.success();
+        wait::until_true("a signature", WITHIN, has_signed).await;
+    }
     assert!(!status(&deployment).contains("charter-limit"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_end_their_pages_by_bytes_and_lose_nothing() {
-    let mut deployment = counted(Version::V2);
+    let mut deployment = counted(Version::LATEST);
     refound(&mut deployment, |charter| {
         let mut line = charter.rule[0].clone();
         line.value = "x".repeat(200).parse().expect("a word");
@@ -251,7 +250,7 @@ async fn lists_end_their_pages_by_bytes_and_lose_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ninth_proposal_is_refused_with_the_reason_that_the_manual_states() {
-    let mut deployment = counted(Version::V2);
+    let mut deployment = counted(Version::LATEST);
     deployment.start_coordinators();
     deployment.certified(1).await;
     let proposer = deployment.operator("o1");

@@ -224,8 +224,8 @@ fn the_charter_diff_shows_every_manual_edit_of_a_draft() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_version_1_charter_is_amended_by_name() {
-    let mut deployment = Options { rules: Version::V1, ..Options::of(3) }.build();
+async fn a_running_version_4_charter_is_amended_by_name() {
+    let mut deployment = Options { rules: Version::V4, ..Options::of(3) }.build();
     deployment.start_coordinators();
     deployment.certified(1).await;
     let key = |id: &str| format!("--key={}/operators/{id}/key.pem", deployment.root.display());
@@ -240,5 +240,8 @@ async fn a_running_version_1_charter_is_amended_by_name() {
     assert_eq!(amended["review"]["changes"][0]["after"], "2m");
     let text =
         String::from_utf8(deployment.stdout("o1", &["charter", "show", "--text"])).expect("text");
-    assert!(text.contains("rule * grace 120000\n") && !text.contains("version 2"), "{text}");
+    assert!(
+        text.contains("rule * grace 120000\n") && text.contains("rule * version 4\n"),
+        "{text}"
+    );
 }

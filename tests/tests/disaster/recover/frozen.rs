@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_ops::amendment;
@@ -13,7 +14,7 @@ fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery-2").join(name)
 }
 
-/// Reads a plan, and checks that writing it gives the same bytes.
+/// Reads a plan, and checks that writing it changes only the name of the format.
 fn read(name: &str) -> Plan {
     let (mut plan, folder) =
         (Plan::read(&fixture(name)).expect("the plan"), tempfile::tempdir().expect("a directory"));
@@ -21,20 +22,23 @@ fn read(name: &str) -> Plan {
     plan.write(&copy).expect("it is written");
     assert_eq!(
         fs::read_to_string(copy).expect("the copy"),
-        fs::read_to_string(fixture(name)).expect("the fixture")
+        fs::read_to_string(fixture(name)).expect("the fixture").replace("plan/v2", "plan/v3")
     );
     assert!(!plan.needs_signature());
     plan
 }
 
 #[test]
-fn a_plan_from_the_frozen_collection_overrides_survivor_known_by_its_reports() {
+fn a_plan_from_the_frozen_collection_raises_the_rules_and_carries_its_reports() {
     let mut plan = incarnation::plan(&[fixture("collection")], "quorum lost", None).unwrap();
+    let versions = [plan.previous_charter(), plan.charter()].map(Charter::version);
+    assert_eq!(versions, [Version::V2, Version::LATEST]);
     declare(&mut plan, None);
-    let review = plan.declarations()[0].review(plan.charter()).unwrap();
+    let bundle = &plan.declarations()[0];
+    let review = bundle.review(plan.charter()).unwrap();
     assert_eq!(review.survivor.as_str(), "n2");
-    let (_, reason) = review.overrides.iter().find(|it| it.0.as_str() == "survivor-known").unwrap();
-    assert!(reason.contains("reported the survivor"), "{reason}");
+    assert!(plan.charter().roster_known(&bundle.proposal().cluster).get() > 0);
+    assert!(review.overrides.iter().all(|it| it.0.as_str() != "survivor-known"));
 }
 
 #[test]
@@ -80,22 +84,15 @@ fn a_plan_keeps_its_approved_abandon() {
 }
 
 #[test]
-fn a_report_that_version_1_cannot_hold_is_written_as_version_2() {
+fn an_older_plan_is_written_in_the_newest_format_with_its_whole_report() {
     let folder = tempfile::tempdir().unwrap();
     let json = |path: &Path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
-    let written = |name: &str, plan: &Value| {
-        let path = folder.path().join(name);
-        fs::write(&path, plan.to_string()).unwrap();
-        Plan::read(&path).unwrap().write(&path).unwrap();
-        json(&path)
-    };
-    let (first, second) = (json(&fixture("../recovery/plan")), json(&fixture("report.plan")));
-    assert_eq!(written("first", &first)["format"], "quorate-recovery-plan/v1");
-    assert_eq!(written("second", &second), second);
-    for key in ["restored", "settlement", "declared"] {
-        let mut plan = first.clone();
-        plan["report"][key] = second["report"][key].clone();
-        assert_eq!(written(key, &plan)["format"], "quorate-recovery-plan/v2", "{key}");
+    for (name, copy) in [("../recovery/plan", "first"), ("report.plan", "second")] {
+        let (mut stored, copy) = (json(&fixture(name)), folder.path().join(copy));
+        Plan::read(&fixture(name)).unwrap().write(&copy).unwrap();
+        stored["format"] = "quorate-recovery-plan/v3".into();
+        stored["report"]["restored"] = (stored["report"]["restored"] == true).into();
+        assert_eq!(json(&copy), stored);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use quorate_ops::incarnation::Plan;
 use quorate_tests::working_copy::WorkingCopy;
 use serde_json::json;
 
@@ -71,7 +72,7 @@ fn a_signer_that_knows_a_later_incarnation_reports_the_number_to_plan_with() {
     console.fails(1, &sign("low"), REFUSED, "`--incarnation 3`");
 
     let planned = console.json("recover plan @c2 --out @high --incarnation 3");
-    assert!(planned["report"]["warnings"].to_string().contains("from version 1 to 3"), "{planned}");
+    assert!(planned["upgrade"].to_string().contains("from version 1 to 5"), "{planned}");
     assert_eq!(planned["report"]["settlement"]["unknown"].as_array().map(Vec::len), Some(3));
     for operator in 0..2 {
         console.text_as(operator, &sign("high"));
@@ -236,14 +237,37 @@ fn the_frozen_collection_plan_and_abort_are_read() {
     for name in ["collection", "plan", "abort"] {
         fs::copy(frozen.join(name), console.path(name)).expect("a copy");
     }
-    // The frozen plan is kept only if the collection still gives the same incarnation.
-    let planned = console.json("recover plan @collection --out @plan");
-    assert_eq!(planned["signedBy"], json!(["example.org/released/operator/ana"]));
+    // A new plan raises the rules, so it is another plan, and the frozen one keeps its signature.
+    console.fails(0, "recover plan @collection --out @plan", 1, "not overwritten");
+    let frozen = Plan::read(&console.path("plan")).expect("the frozen plan");
+    let planned = console.json("recover plan @collection --out @new");
+    assert_eq!(planned["origin"], frozen.incarnation().origin.to_string());
     console.text_as(1, &console.sign_line("plan"));
+    assert_eq!(Plan::read(&console.path("plan")).expect("the plan").missing_signatures(), 0);
     console.collect(2);
     console.json("recover plan @c2 --out @next");
     console.fails(1, &console.sign_line("next"), REFUSED, "WOULD_EQUIVOCATE");
     console.text_as(1, &format!("{} --abort @abort", console.sign_line("next")));
+}
+
+#[test]
+fn a_stored_plan_that_keeps_its_old_rules_is_applied() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery/plan");
+    fs::copy(frozen, console.path("plan")).expect("a copy");
+    console.text_as(1, &console.sign_line("plan"));
+    let plan = Plan::read(&console.path("plan")).expect("the plan");
+    assert!(plan.charter().is_upgrade_pending());
+
+    // The survivor is suspended as it was when the plan was made.
+    let [(id, nonce)] = plan.incarnation().suspensions()[..] else { panic!("one survivor") };
+    let own = console.collect(id)["suspension"].as_str().expect("a nonce").to_owned();
+    let path = console.path(format!("coordinator-{id}/data/host.state"));
+    let state = fs::read_to_string(&path).expect("the suspension");
+    fs::write(path, state.replace(&own, &nonce.to_string())).expect("a file");
+    let applied = console.json(&apply(id, "plan"));
+    assert_eq!(applied["origin"], plan.incarnation().origin.to_string());
 }
 
 #[test]

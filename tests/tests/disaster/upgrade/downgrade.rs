@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_tests::deployment::{Deployment, Options};
 use quorate_tests::log::WholeLog;
@@ -16,8 +15,8 @@ use redb::{
 };
 
 use super::load::{Load, assert_none_lost};
-use super::rolling::{restart_as, settle, until_done};
-use super::{WITHIN, has_newer_rules, released, released_options, released_rules};
+use super::rolling::{RAISE, restart_as, settle, until_done};
+use super::{WITHIN, released, released_options};
 
 /// A change to one store file.
 type Change<'a> = &'a dyn Fn(&Path);
@@ -115,15 +114,15 @@ async fn a_newer_store_is_refused_and_no_byte_changes() {
     let coordinator = deployment.coordinators.get_mut(&1).expect("a coordinator");
     let data = coordinator.folder.join("data");
     let format = ("format", &3_u32.to_be_bytes()[..]);
-    // Entry 1 of term 1, with a command of five bytes: format 1, rules version 5.
+    // Entry 1 of term 1, with a command of five bytes: format 1, rules version 6.
     let one = 1_u64.to_be_bytes();
-    let entry = [&[1, 3][..], &one, &one, &[1, 0, 0, 0, 5], &[1, 5, 0, 0, 0]].concat();
+    let entry = [&[1, 3][..], &one, &one, &[1, 0, 0, 0, 5], &[1, 6, 0, 0, 0]].concat();
     for crash in [false, true] {
         let cases: [(&str, &str, Change<'_>); 4] = [
             ("raft.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
             ("sign_once.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
-            ("raft.redb", "rules version 5", &|path| put::<u64>(path, "log", (1, &entry), crash)),
-            ("raft.redb", "has format 5", &|path| put::<u32>(path, "snapshot", (0, &[5]), crash)),
+            ("raft.redb", "rules version 6", &|path| put::<u64>(path, "log", (1, &entry), crash)),
+            ("raft.redb", "has format 6", &|path| put::<u32>(path, "snapshot", (0, &[6]), crash)),
         ];
         for (name, message, change) in cases {
             let path = data.join(name);
@@ -142,36 +141,34 @@ async fn a_newer_journal_or_gate_state_is_refused_and_no_byte_changes() {
     let data = agent.folder.join("data");
     let journal = data.join("journal.redb");
     let original = fs::read(&journal).expect("the journal");
-    let format = 6_u32.to_le_bytes();
+    let format = 7_u32.to_le_bytes();
     let check = Digest::of(&[&b"meta\0"[..], &6_u64.to_be_bytes(), b"format", &format].concat());
     let row = [&format[..], check.as_bytes()].concat();
     for crash in [false, true] {
         put::<&[u8]>(&journal, "meta", (b"format", &row), crash);
-        assert_refused(&mut agent.process, &data, "has format 6", of_bytes).await;
+        assert_refused(&mut agent.process, &data, "has format 7", of_bytes).await;
         fs::write(&journal, &original).expect("the journal");
     }
 
     let state = data.join("gate.state");
-    fs::write(&state, "quorate-gate-state/v5\nanother layout").expect("the state");
-    assert_refused(&mut agent.process, &data, "has format 5", of_bytes).await;
+    fs::write(&state, "quorate-gate-state/v6\nanother layout").expect("the state");
+    assert_refused(&mut agent.process, &data, "has format 6", of_bytes).await;
     let before = digests(&data, of_bytes);
     let output = gate(&binary::quorate(), &deployment);
     let said = manual::transcript(&output);
-    assert!(!output.status.success() && said.contains("has format 5"), "{said}");
+    assert!(!output.status.success() && said.contains("has format 6"), "{said}");
     let after = digests(&data, of_bytes);
     assert!(before.iter().all(|(path, digest)| after.get(path) == Some(digest)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program in QUORATE_RELEASED_BINARY"]
-async fn the_released_program_refuses_upgraded_data_exactly_if_the_rules_are_newer() {
+async fn the_released_program_carries_on_until_the_rules_are_raised() {
     let mut deployment = released_options().started().await;
     restart_all_as(&mut deployment, &binary::quorate()).await;
-    if has_newer_rules() {
-        assert_upgraded_data_is_refused_and_no_row_changes(deployment).await;
-    } else {
-        assert_released_program_carries_on(deployment).await;
-    }
+    assert_released_program_carries_on(&mut deployment).await;
+    restart_all_as(&mut deployment, &binary::quorate()).await;
+    assert_upgraded_data_is_refused_and_no_row_changes(deployment).await;
 }
 
 async fn restart_all_as(deployment: &mut Deployment, program: &Path) {
@@ -181,32 +178,31 @@ async fn restart_all_as(deployment: &mut Deployment, program: &Path) {
     }
 }
 
-async fn assert_released_program_carries_on(mut deployment: Deployment) {
-    let load = Load::start(&deployment);
-    load.keeps_deciding(&deployment, "after the upgrade").await;
-    restart_all_as(&mut deployment, &released()).await;
-    load.keeps_deciding(&deployment, "after going back").await;
+async fn assert_released_program_carries_on(deployment: &mut Deployment) {
+    let load = Load::start(deployment);
+    load.keeps_deciding(deployment, "after the upgrade").await;
+    restart_all_as(deployment, &released()).await;
+    load.keeps_deciding(deployment, "after going back").await;
     let acknowledged = load.finish().await;
-    settle(&deployment).await;
+    settle(deployment).await;
     assert_none_lost(&acknowledged, &WholeLog::read(&deployment.operator("o1")).await);
-    let opens = || gate(&released(), &deployment).status.success();
+    let opens = || gate(&released(), deployment).status.success();
     wait::until_true("the released gate opens", WITHIN, opens).await;
 }
 
 async fn assert_upgraded_data_is_refused_and_no_row_changes(mut deployment: Deployment) {
-    until_done(&deployment, "quorate charter").await;
+    until_done(&deployment, RAISE).await;
+    settle(&deployment).await;
     let data = deployment.agents["n1"].folder.join("data");
-    let is_v4 = |state: Vec<u8>| state.starts_with(b"quorate-gate-state/v4\n");
-    let has_followed = || fs::read(data.join("gate.state")).is_ok_and(is_v4);
+    let is_v5 = |state: Vec<u8>| state.starts_with(b"quorate-gate-state/v5\n");
+    let has_followed = || fs::read(data.join("gate.state")).is_ok_and(is_v5);
     wait::until_true("the agent follows the amendment", WITHIN, has_followed).await;
     deployment.certified(2).await;
 
     let agent = &mut deployment.agents.get_mut("n1").expect("an agent").process;
     agent.stop(WITHIN).await;
     agent.runs_as(released(), &[]);
-    // The first release reads the journal first, and the later ones the gate state.
-    let refusal = if released_rules() == Version::V1 { "has format 5" } else { "has format 4" };
-    assert_refused(agent, &data, refusal, of_rows).await;
+    assert_refused(agent, &data, "has format 5", of_rows).await;
     agent.runs_as(binary::quorate(), &[]);
     let before = digests(&data, of_bytes);
     let output = gate(&released(), &deployment);
@@ -222,7 +218,7 @@ async fn assert_upgraded_data_is_refused_and_no_row_changes(mut deployment: Depl
             process.stop(WITHIN).await;
         }
         process.runs_as(released(), &[]);
-        assert_refused(process, &coordinator.folder.join("data"), "version 4", of_rows).await;
+        assert_refused(process, &coordinator.folder.join("data"), "version 5", of_rows).await;
         process.runs_as(binary::quorate(), &[]);
     }
 

@@ -13,7 +13,10 @@ use quorate_tests::process::Process;
 use quorate_tests::{binary, effects, manual, wait};
 
 use super::load::{Load, assert_none_lost};
-use super::{WITHIN, has_newer_rules, released, released_options, released_rules};
+use super::{WITHIN, released, released_options};
+
+/// Selects the operators' commands that raise the rules.
+pub(super) const RAISE: &str = "upgrade --context";
 
 /// Runs the page's commands that contain `words` in the deployment's folder, with the new program.
 fn follow_page(deployment: &Deployment, words: &str) -> Output {
@@ -22,7 +25,8 @@ fn follow_page(deployment: &Deployment, words: &str) -> Output {
     commands.retain(|command| command.contains(words));
     assert!(!commands.is_empty(), "the page has no command with {words}");
     let script = commands.join("\n").replace("example.org/prod", deployment.network.as_str());
-    let script = script.replace("/ana/", "/o1/").replace("/ben/", "/o2/");
+    let script =
+        script.replace("--context ana", "--context o1").replace("--context ben", "--context o2");
     let script = format!("set -e\nquorate() {{ \"$PROGRAM\" \"$@\"; }}\n{script}");
     let mut shell = isolated("bash");
     shell.args(["-c", &script]).current_dir(&deployment.root).env("PROGRAM", binary::quorate());
@@ -41,20 +45,16 @@ pub(super) async fn until_done(deployment: &Deployment, words: &str) {
     assert!(done.await.is_some(), "{last}\n{}", deployment.logs());
 }
 
-/// Asserts that the daemon `named` holds back the newer rules, if there are any.
-fn assert_amendment_refused(deployment: &Deployment, named: &str) {
-    if !has_newer_rules() {
-        return;
-    }
-    let output = follow_page(deployment, "quorate charter");
-    let said = String::from_utf8_lossy(&output.stderr);
-    let error = said.split_once("error: ").map_or("", |(_, it)| it);
-    let is_named = error.contains("RULE_REFUSED") && error.contains(named);
-    // A coordinator from rules version 2 on that gets the amendment refuses the version itself.
-    let is_too_new = released_rules() >= Version::V2
-        && named.starts_with("coordinator")
-        && error.contains("a higher version needs a newer release");
-    assert!(!output.status.success() && (is_named || is_too_new), "{said}");
+/// Waits until the upgrade is refused for the daemons `named`, and for no earlier one.
+async fn assert_upgrade_refused(deployment: &Deployment, named: &str) {
+    let (cause, mut said) = (format!("an older program runs on {named}"), String::new());
+    let refused = wait::until_or(WITHIN, async || {
+        let output = follow_page(deployment, RAISE);
+        said = Vec::from_iter(manual::transcript(&output).split_whitespace()).join(" ");
+        assert!(!output.status.success(), "{said}");
+        (said.contains("RULE_REFUSED") && said.contains(&cause)).then_some(())
+    });
+    assert!(refused.await.is_some(), "{said}");
 }
 
 pub(super) async fn restart_as(process: &mut Process, program: PathBuf) {
@@ -118,7 +118,7 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
     let load = Load::start(&deployment);
     load.keeps_deciding(&deployment, "before the upgrade").await;
     until_done(&deployment, "backup create").await;
-    assert_amendment_refused(&deployment, "coordinator 1, coordinator 2, coordinator 3");
+    assert_upgrade_refused(&deployment, "coordinator/1,coordinator/2,coordinator/3,agent/n1").await;
 
     // One coordinator and one agent go forward and back, with a leader of each version.
     replace_coordinator(&mut deployment, &load, 1, binary::quorate()).await;
@@ -129,16 +129,14 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
     replace_agent(&mut deployment, &load, "n1", released()).await;
 
     for id in 1..=3 {
-        assert_amendment_refused(&deployment, &format!("coordinator {id}"));
+        assert_upgrade_refused(&deployment, &format!("coordinator/{id}")).await;
         replace_coordinator(&mut deployment, &load, id, binary::quorate()).await;
     }
     for member in ["n1", "n2", "n3"] {
-        assert_amendment_refused(&deployment, &format!("agent/{member}"));
+        assert_upgrade_refused(&deployment, &format!("agent/{member}")).await;
         replace_agent(&mut deployment, &load, member, binary::quorate()).await;
     }
-    if has_newer_rules() {
-        until_done(&deployment, "quorate charter").await;
-    }
+    until_done(&deployment, RAISE).await;
     load.keeps_deciding(&deployment, "under the newest rules").await;
 
     let acknowledged = load.finish().await;
@@ -152,9 +150,8 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
     assert_eq!(BTreeSet::from_iter(&executed).len(), executed.len(), "an action ran twice");
     assert!(votes >= 80 && executed.len() >= 30, "{votes} votes, {} actions", executed.len());
     eprintln!(
-        "evidence upgrade-from-rules-{}: A rolling upgrade lost none of {votes} acknowledged votes, and ran each \
+        "evidence rolling-upgrade: A rolling upgrade lost none of {votes} acknowledged votes, and ran each \
          of {} actions once.",
-        released_rules().number(),
         executed.len()
     );
 }

@@ -2,8 +2,6 @@
 
 use std::fs;
 
-use quorate_attest::charter::Version;
-use quorate_attest::log_time::Span;
 use quorate_tests::deployment::{Deployment, Options};
 use quorate_tests::scenario::WITHIN;
 use quorate_tests::wait;
@@ -69,28 +67,4 @@ async fn a_ban_is_shown_as_rolled_back_although_one_executor_never_judged_it() {
     }
     amend(&deployment, &["charter", "set", "grace=2m"]).await;
     until_rolled_back(&deployment, "1", "2").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_upgrade_does_not_turn_an_old_reissue_into_a_rollback() {
-    // A re-issue has to wait for the end of the start window.
-    let window = Some(Span::from_secs(10));
-    let deployment = start(Options { rules: Version::V1, start: window, ..Options::of(3) }).await;
-    ban(&deployment);
-    let reports_harm = || {
-        let first = &show(&deployment, "1")["executions"][0];
-        first["effect"] == "harmful" && first["leafIndex"].is_string()
-    };
-    wait::until_true("n1 reports harm", WITHIN, reports_harm).await;
-    let name = format!("{}/1", deployment.cluster);
-    wait::until_true("the re-issue", WITHIN, || {
-        deployment.quorate("o1", &["action", "reissue", &name, "--confirm"]).status.success()
-    })
-    .await;
-    fs::remove_file(deployment.root.join("program-n2.doubts")).expect("removed");
-    until_rolled_back(&deployment, "2", "3").await;
-
-    amend(&deployment, &["charter", "next", "--upgrade"]).await;
-    until_rolled_back(&deployment, "2", "3").await;
-    assert_eq!(show(&deployment, "1")["state"], "DECISION_STATE_CONTINUED");
 }

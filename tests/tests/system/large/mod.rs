@@ -88,47 +88,44 @@ async fn seen_up(deployment: &Deployment, member: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_living_seventeenth_member_is_not_declared_dead() {
-    for rules in [Version::V1, Version::V2] {
-        let holds = SafetyWaits::Short { grace_ms: 1_000 };
-        let mut deployment =
-            Options { rules, holds, adapter: Adapter::Counted, ..options(17) }.build();
-        start_coordinators(&mut deployment).await;
-        let (first, last) = (qualified(1), qualified(17));
-        deployment.start_member(&first);
-        deployment.start_member(&last);
-        let agent = deployment.agents.get_mut(&first).expect("an agent");
-        settings::edit(&agent.folder.join("agent.toml"), |table| {
-            table.insert("automation".to_owned(), "off".into());
-            let exec = settings::sub(settings::sub(table, "adapter"), "exec");
-            exec.insert("kinds".to_owned(), vec!["declare-dead"].into());
-        });
-        agent.process.start();
-        seen_up(&deployment, &last, 1).await;
-        // On a busy host, a probe can time out between the question and its confirmation.
-        let opened = wait::until("a steady number of answering members", WITHIN, async || {
-            Some(declare(&deployment, attested))
-                .filter(|it| !it.as_ref().is_err_and(|why| why.contains("EXPECTATION_FAILED")))
-        });
-        let opened = opened.await.expect("it opens, and waits");
-        let id = opened["proposal"]["id"].as_str().expect("its id");
-        for operator in &deployment.operators {
-            // The sign of life may end it before the last vote.
-            drop(confirmed(&deployment, operator, &["vote", "approve", id]));
-        }
-        let reader = deployment.operator("o1");
-        wait::until("the sign of life stops it", WITHIN, async || {
-            let shown = reader.proposal(&id.parse().expect("an id")).await.ok()??;
-            let waits = format!("{:?}", shown.waiting_for);
-            assert_ne!(shown.state(), ProposalState::Decided);
-            let is_held = waits.contains("partition-not-death") && waits.contains(&last);
-            (is_held || shown.state() == ProposalState::Superseded).then_some(())
-        })
-        .await;
+    let holds = SafetyWaits::Short { grace_ms: 1_000 };
+    let mut deployment = Options { holds, adapter: Adapter::Counted, ..options(17) }.build();
+    start_coordinators(&mut deployment).await;
+    let (first, last) = (qualified(1), qualified(17));
+    deployment.start_member(&first);
+    deployment.start_member(&last);
+    let agent = deployment.agents.get_mut(&first).expect("an agent");
+    settings::edit(&agent.folder.join("agent.toml"), |table| {
+        table.insert("automation".to_owned(), "off".into());
+        let exec = settings::sub(settings::sub(table, "adapter"), "exec");
+        exec.insert("kinds".to_owned(), vec!["declare-dead"].into());
+    });
+    agent.process.start();
+    seen_up(&deployment, &last, 1).await;
+    // On a busy host, a probe can time out between the question and its confirmation.
+    let opened = wait::until("a steady number of answering members", WITHIN, async || {
+        Some(declare(&deployment, attested))
+            .filter(|it| !it.as_ref().is_err_and(|why| why.contains("EXPECTATION_FAILED")))
+    });
+    let opened = opened.await.expect("it opens, and waits");
+    let id = opened["proposal"]["id"].as_str().expect("its id");
+    for operator in &deployment.operators {
+        // The sign of life may end it before the last vote.
+        drop(confirmed(&deployment, operator, &["vote", "approve", id]));
     }
+    let reader = deployment.operator("o1");
+    wait::until("the sign of life stops it", WITHIN, async || {
+        let shown = reader.proposal(&id.parse().expect("an id")).await.ok()??;
+        let waits = format!("{:?}", shown.waiting_for);
+        assert_ne!(shown.state(), ProposalState::Decided);
+        let is_held = waits.contains("partition-not-death") && waits.contains(&last);
+        (is_held || shown.state() == ProposalState::Superseded).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_of_seventeen_is_amended_to_version_2() {
+async fn a_cluster_of_seventeen_is_amended_from_version_1() {
     let mut deployment = Options { rules: Version::V1, ..options(17) }.build();
     start_coordinators(&mut deployment).await;
     let note = deployment.root.join("upgrade.note").display().to_string();
@@ -153,7 +150,7 @@ async fn a_cluster_of_seventeen_is_amended_to_version_2() {
     let is_amended = || {
         drop(confirmed(&deployment, "o1", &amend));
         let shown = deployment.quorate("o1", &["charter", "next"]).stdout;
-        String::from_utf8_lossy(&shown).contains("rule * version 4\n")
+        String::from_utf8_lossy(&shown).contains(&format!("rule * version {}\n", Version::LATEST))
     };
     wait::until_true("the amendment", WITHIN, is_amended).await;
 }

@@ -6,7 +6,6 @@ use std::process::Command;
 use futures::{StreamExt as _, stream};
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Report};
 use quorate_attest::certificate::verify_certificate;
-use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, JournalInstance, Nonce};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
@@ -18,13 +17,13 @@ use quorate_attest::vote::Verdict;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{self as pb, DecisionState};
 use quorate_tests::client::{Party, now, vote_note};
-use quorate_tests::deployment::{Deployment, Options, SafetyWaits};
+use quorate_tests::deployment::{Deployment, Options};
 use quorate_tests::log::WholeLog;
 use quorate_tests::statements::observation;
 use quorate_tests::wait;
 use serde_json::Value;
 
-use super::{WITHIN, attested, confirmed, declare, options, qualified, start_coordinators};
+use super::{WITHIN, confirmed, declare, options, qualified, start_coordinators};
 
 /// Fake agents that call at once.
 const TOGETHER: usize = 4;
@@ -216,19 +215,4 @@ async fn a_ban_a_view_change_and_a_declaration_are_certified_at_200_members() {
     assert!(log.leaves.iter().all(|leaf| leaf.len() <= 65_535));
     drop(log.verify(&deployment.charter.statement));
     assert_eq!((log.decisions().len(), log.outcomes().len()), (3, 202));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn version_1_opens_no_declaration_of_a_member_that_a_released_agent_leaves_out() {
-    let holds = SafetyWaits::Short { grace_ms: 1_000 };
-    let site = Site::start(Options { rules: Version::V1, holds, ..options(17) }).await;
-    let unreachable = |count| (1..=count).map(|id| format!("member {} unreachable", qualified(id)));
-    site.submit(&site.agents[0], unreachable(16)).await;
-    site.replicated(&qualified(16), "unreachable", 1).await;
-    let refused = declare(&site.deployment, attested).expect_err("the last one is not observed");
-    assert!(refused.contains(&qualified(17)), "{refused}");
-    assert!(refused.contains("replace the program of"), "{refused}");
-    site.submit(&site.agents[0], unreachable(17).chain(["version 3".to_owned()])).await;
-    site.replicated(&qualified(17), "unreachable", 1).await;
-    declare(&site.deployment, attested).expect("every member is observed");
 }

@@ -1,7 +1,7 @@
 //! Each kind of file that the released version stored opens with its content.
 
 use borsh::BorshDeserialize as _;
-use quorate_attest::charter::AgentLine;
+use quorate_attest::charter::{AgentLine, Version};
 use quorate_attest::history::History;
 use quorate_attest::id::Origin;
 use quorate_attest::key::{CosignSigner, NoteSigner};
@@ -15,17 +15,22 @@ use quorate_platform::key_file;
 use quorate_store::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 
-use quorate_tests::working_copy::{WorkingCopy, released_hash};
+use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash, released_hash};
 
 /// Opens a coordinator's store and returns its state machine after the snapshot and the log.
 pub(crate) async fn machine_of(copy: &WorkingCopy, id: u64, last_index: u64) -> Machine {
-    let (machine, found) = open_store(copy, id, copy.charter.origin.clone()).await;
+    let (machine, found) = open_store(copy, id, copy.charter.origin.clone(), true).await;
     assert_eq!(found, last_index);
     machine
 }
 
 /// The same for the log of any incarnation. Also returns the last Raft index.
-pub(crate) async fn open_store(copy: &WorkingCopy, id: u64, origin: Origin) -> (Machine, u64) {
+pub(crate) async fn open_store(
+    copy: &WorkingCopy,
+    id: u64,
+    origin: Origin,
+    has_snapshot: bool,
+) -> (Machine, u64) {
     let name = format!("{}/coordinator/{id}", origin.network).parse().expect("a key name");
     let secret =
         key_file::load(&copy.path(&format!("coordinator-{id}/cosign.pem"))).expect("a key");
@@ -41,7 +46,7 @@ pub(crate) async fn open_store(copy: &WorkingCopy, id: u64, origin: Origin) -> (
     let store = Store::open(&disk, options).expect("the store opens");
     let restored = store.machine.restored();
     let solo = Solo::resume(store.log, store.state_machine, id).await.expect("the log applies");
-    assert!(*restored.borrow() > 0, "coordinator {id} started from its snapshot");
+    assert_eq!(*restored.borrow() > 0, has_snapshot, "the snapshot of coordinator {id}");
     let machine = store.machine.read(Machine::clone).expect("the machine");
     store.guard.close().await;
     (machine, solo.last_index())
@@ -87,6 +92,20 @@ async fn stores_open_to_the_same_hash_and_decide_the_open_proposal() {
         machine.apply(at, Command::internal(time, vote)).outcome.expect("the vote counts");
     }
     assert_eq!(tombstoned(&machine), ["n3"], "the readmit of n2 is decided");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_raft_log_that_spans_three_upgrades_gives_the_same_leaves() {
+    let copy = WorkingCopy::of(&fixture("../upgrades-1"));
+    let (machine, _) = open_store(&copy, 1, copy.charter.origin.clone(), false).await;
+    let history = machine.state().ledger().expect("a ledger").history();
+    assert_eq!((copy.charter.version(), history.charter().version()), (Version::V1, Version::V4));
+    // The hash covers the root of the leaves.
+    let hash = ledger_hash(&copy.path("replay.json"));
+    assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()).as_ref(), Some(&hash));
+    let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
+    let replay = ["log", "replay", &export, "--charter", &charter, "--against", &hash];
+    drop(quorate_tests::binary::stdout_of(&replay, None));
 }
 
 /// Checks that an agent's journal has `done` finished actions, and that its pinned histories keep their bytes.

@@ -1,9 +1,6 @@
 //! The deployments that `fixtures/freeze` killed in the middle of an action open whole and carry on.
-//!
-//! Their guarded system is a fake: an action creates a file in its agent's folder, and its undo removes it.
 
 use std::fs;
-use std::time::Duration;
 
 use borsh::BorshDeserialize as _;
 use quorate_attest::charter::{Charter, Version};
@@ -11,21 +8,13 @@ use quorate_attest::history::History;
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
 use quorate_node::log::trust::{Anchor, Trust};
-use quorate_tests::process::Process;
-use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash};
-use quorate_tests::{binary, manual, settings, wait};
+use quorate_tests::settings;
+use quorate_tests::working_copy::{WorkingCopy, ledger_hash};
 
 use super::files::{assert_agent_files_open, open_store};
-use super::upgrade::{amend, replays_equal, signed_upgrade};
+use super::site::Site;
 
-const WITHIN: Duration = Duration::from_secs(120);
-/// The survivor of the recovery, and the two that joined it.
-const COORDINATORS: [u64; 3] = [1, 4, 5];
 const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-
-fn copy_of(name: &str) -> WorkingCopy {
-    WorkingCopy::with_tls(&fixture("..").join(name), COORDINATORS)
-}
 
 /// Returns the newest charter, which the host that joined has pinned.
 fn newest_charter(copy: &WorkingCopy) -> Charter {
@@ -33,11 +22,11 @@ fn newest_charter(copy: &WorkingCopy) -> Charter {
 }
 
 async fn assert_opens_whole(name: &str, rules: Version) {
-    let copy = copy_of(name);
+    let Site { copy, coordinators, .. } = Site::of(name);
     let (charter, hash) = (newest_charter(&copy), ledger_hash(&copy.path("replay.json")));
     assert_eq!((charter.version(), charter.origin.incarnation.get()), (rules, 2));
-    for id in COORDINATORS {
-        let (machine, _) = open_store(&copy, id, charter.origin.clone()).await;
+    for id in coordinators {
+        let (machine, _) = open_store(&copy, id, charter.origin.clone(), true).await;
         assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()).as_ref(), Some(&hash));
         assert_eq!(u32::from(machine.snapshot()[0]), rules.number(), "the snapshot's format");
     }
@@ -67,110 +56,63 @@ async fn assert_opens_whole(name: &str, rules: Version) {
     }
 }
 
-fn status(copy: &WorkingCopy) -> serde_json::Value {
-    serde_json::from_slice(&copy.run("ana", &["status", "-o", "json"]).stdout).unwrap_or_default()
-}
-
-fn start_all(copy: &WorkingCopy) -> Vec<Process> {
-    let start = |role, id: &str| copy.start(binary::quorate(), role, id);
-    let coordinators = COORDINATORS.map(|id| start("coordinator", &id.to_string()));
-    coordinators.into_iter().chain(MEMBERS.map(|member| start("agent", member))).collect()
-}
-
-async fn until(what: &str, running: &[Process], mut holds: impl FnMut() -> bool) {
-    if wait::until_or(WITHIN, async || holds().then_some(())).await.is_none() {
-        let logs: Vec<String> = running.iter().map(Process::log_tail).collect();
-        panic!("timed out: {what}\n{}", logs.join("\n\n"));
-    }
-}
-
-async fn until_effective(copy: &WorkingCopy, running: &[Process], decision: &str) {
-    until(&format!("decision {decision} is effective"), running, || {
-        let shown = copy.run("ana", &["decision", "show", decision, "-o", "json"]);
-        String::from_utf8_lossy(&shown.stdout).contains("DECISION_STATE_EFFECTIVE")
-    })
-    .await;
-}
-
-async fn assert_only_n2_is_isolated(copy: &WorkingCopy, running: &[Process]) {
-    let gate = |member: &str| {
-        let config = copy.file(&format!("agent-{member}/agent.toml"));
-        copy.run("ana", &["gate", "--config", &config, "--", "true"])
-    };
+async fn assert_only_n2_is_isolated(site: &Site) {
     for member in ["n1", "n3"] {
-        until(&format!("the gate of {member} opens"), running, || gate(member).status.success())
-            .await;
+        site.until_gate_opens(member).await;
     }
-    let closed = gate("n2");
-    let said = manual::transcript(&closed);
-    assert!(!closed.status.success() && said.contains("isolated"), "{said}");
-}
-
-async fn upgrade(copy: &WorkingCopy, running: &[Process]) {
-    let note = signed_upgrade(copy);
-    until("the upgrade", running, || amend(copy, &note).is_ok()).await;
-    let header = format!("quorate-gate-state/v{}\n", Version::LATEST);
-    for member in MEMBERS {
-        let state = copy.path(&format!("agent-{member}/data/gate.state"));
-        let is_new = || fs::read(&state).is_ok_and(|it| it.starts_with(header.as_bytes()));
-        until(&format!("{member} follows the upgrade"), running, is_new).await;
-    }
+    site.until_says("gate --config @agent-n2/agent.toml -- true", false, "isolated").await;
 }
 
 async fn assert_carries_on(name: &str) {
-    let copy = copy_of(name);
+    let mut site = Site::of(name);
+    let (coordinators, charter) = (site.coordinators, newest_charter(&site.copy));
     let undone = ["agent-n1/quiesced", "agent-n1/banned", "agent-n2/banned", "agent-n3/banned"];
-    assert!(undone.iter().all(|file| copy.path(file).exists()));
-    let mut running = start_all(&copy);
-    until_effective(&copy, &running, "4").await;
+    assert!(undone.iter().all(|file| site.copy.path(file).exists()));
+    site.start(&coordinators, &MEMBERS);
+    site.until_effective("4").await;
     for file in undone {
-        until(&format!("the undo removes {file}"), &running, || !copy.path(file).exists()).await;
+        site.until(&format!("the undo removes {file}"), || !site.copy.path(file).exists()).await;
     }
-    assert_only_n2_is_isolated(&copy, &running).await;
+    assert_only_n2_is_isolated(&site).await;
 
-    if newest_charter(&copy).version() < Version::LATEST {
-        upgrade(&copy, &running).await;
-        running.clear();
-        running = start_all(&copy);
-        assert_only_n2_is_isolated(&copy, &running).await;
+    if charter.is_upgrade_pending() {
+        site.assert_decides_nothing().await;
     }
-
-    until("the isolation is listed", &running, || {
-        let listed = &status(&copy)["restrictions"][0];
+    if charter.version() < Version::LATEST {
+        site.upgrade("").await;
+        let header = format!("quorate-gate-state/v{}\n", Version::LATEST);
+        for member in MEMBERS {
+            let state = site.copy.path(&format!("agent-{member}/data/gate.state"));
+            let is_new = || fs::read(&state).is_ok_and(|it| it.starts_with(header.as_bytes()));
+            site.until(&format!("{member} follows the upgrade"), is_new).await;
+        }
+        site.running.clear();
+        site.start(&coordinators, &MEMBERS);
+        assert_only_n2_is_isolated(&site).await;
+    }
+    site.until("the isolation is listed", || {
+        let listed = &site.status()["restrictions"][0];
         listed["target"] == "member:n2" && listed["state"] == "isolated"
     })
     .await;
 
-    // The host that joined executes a new decision.
-    let create = "proposal create redistribute member:n3 --reason test --confirm \
-        --approve --timeout 1m -o json";
-    let opened = copy.stdout("ana", &create.split(' ').collect::<Vec<_>>());
-    let opened: serde_json::Value = serde_json::from_str(&opened).expect("JSON");
-    let id = opened["proposal"]["id"].as_str().expect("the proposal's id");
-    for operator in ["ben", "chen"] {
-        // Observers vote too, so it may be decided already.
-        drop(copy.run(operator, &["vote", "approve", id, "--confirm", "--timeout", "1m"]));
-    }
-    until_effective(&copy, &running, "5").await;
-    for file in ["agent-n1/moved", "agent-n3/moved"] {
-        assert_eq!(
-            fs::read_to_string(copy.path(file)).expect("the effect"),
-            "executed\n",
-            "{file}"
-        );
-    }
-    replays_equal(&copy).await;
-
-    let lines = fs::read_to_string(copy.path("replay.json")).expect("the report");
-    let frozen: serde_json::Value = serde_json::from_str(&lines).expect("JSON");
-    let frozen: u64 = frozen["size"].as_str().and_then(|it| it.parse().ok()).expect("the size");
-    let size = status(&copy)["logSize"].as_str().and_then(|it| it.parse::<u64>().ok());
-    assert!(size.expect("a status") >= frozen + 3, "two outcomes and a decision were appended");
+    // The host that joined executes the new decision.
+    site.assert_decides().await;
+    let interrupted = fs::read_to_string(site.copy.path("agent-n1/moved"));
+    assert_eq!(interrupted.expect("the effect"), "executed\n");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_second_releases_files_open_whole() {
-    assert_opens_whole("released-2", Version::V2).await;
+async fn the_files_of_each_release_and_rules_version_open_whole() {
+    for (name, rules) in [
+        ("released-2", Version::V2),
+        ("version-3", Version::V3),
+        ("released-3", Version::V3),
+        ("version-4", Version::V4),
+        ("released-4", Version::V4),
+    ] {
+        assert_opens_whole(name, rules).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -179,18 +121,8 @@ async fn the_second_releases_deployment_finishes_its_action_and_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_files_of_rules_version_3_open_whole() {
-    assert_opens_whole("version-3", Version::V3).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn the_deployment_of_rules_version_3_finishes_its_action() {
     assert_carries_on("version-3").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn the_third_releases_files_open_whole() {
-    assert_opens_whole("released-3", Version::V3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -199,11 +131,11 @@ async fn the_third_releases_deployment_finishes_its_action_and_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_files_of_rules_version_4_open_whole() {
-    assert_opens_whole("version-4", Version::V4).await;
+async fn the_deployment_of_rules_version_4_finishes_its_action() {
+    assert_carries_on("version-4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_deployment_of_rules_version_4_finishes_its_action() {
-    assert_carries_on("version-4").await;
+async fn the_fourth_releases_deployment_finishes_its_action_and_is_upgraded() {
+    assert_carries_on("released-4").await;
 }

@@ -2,6 +2,8 @@
 
 mod files;
 mod interrupted;
+mod site;
+mod system_files;
 mod third;
 mod upgrade;
 mod version_2;

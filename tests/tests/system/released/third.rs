@@ -1,4 +1,4 @@
-//! The third release: its system files and its declaration without a wait.
+//! The third release: its false alarm and its declaration without a wait.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,22 +6,11 @@ use std::path::PathBuf;
 use quorate_attest::agent_statement::Answer;
 use quorate_node::action::{Execution, Measure, Witness};
 use quorate_node::execute::report::Outcome;
-use quorate_node::systems::system_file::SystemFile;
 use quorate_tests::working_copy::{fixture, ledger_hash};
 use quorate_tests::{binary, manual};
 
 fn frozen(name: &str) -> PathBuf {
     fixture("..").join(name)
-}
-
-#[test]
-fn its_system_files_are_accepted() {
-    for (name, port) in [("consul", 8_500), ("galera", 3_306), ("mongodb", 27_017)] {
-        let path = frozen(&format!("systems-1/{name}.toml")).display().to_string();
-        let file = SystemFile::load(&path).expect(name);
-        assert_eq!(file.port, Some(port));
-        assert!(file.test.is_some() && file.for_test().is_some(), "{name}");
-    }
 }
 
 #[test]

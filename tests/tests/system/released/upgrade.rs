@@ -1,139 +1,156 @@
-//! A deployment of the released version runs on, and is then amended to the newest rules.
+//! Nothing that a deployment has lost keeps it from the newest rules.
 
 use std::fs;
-use std::path::PathBuf;
-use std::time::Duration;
 
 use quorate_attest::charter::Version;
-use quorate_tests::process::Process;
-use quorate_tests::{binary, settings, wait};
+use quorate_tests::deployment::{Adapter, Options};
+use quorate_tests::scenario::{WITHIN, carry_out};
+use quorate_tests::{manual, wait};
+use serde_json::json;
 
-use quorate_tests::working_copy::WorkingCopy;
-
-const WITHIN: Duration = Duration::from_secs(60);
-
-/// Answers the prompt of an irreversible action. No member runs in these tests.
-const CONFIRM: [&str; 3] = ["--confirm=kv", "--expect-answering", "0"];
-
-/// Names a `quorate` built from the released commit.
-const RELEASED_BINARY: &str = "QUORATE_RELEASED_BINARY";
-/// Gives the newest rules version of that program.
-const RELEASED_RULES: &str = "QUORATE_RELEASED_RULES";
-
-async fn start_coordinators(copy: &WorkingCopy) -> [Process; 3] {
-    let running = ["1", "2", "3"].map(|id| copy.start(binary::quorate(), "coordinator", id));
-    let has_leader = || copy.run("ana", &["charter", "next"]).status.success();
-    wait::until_true("a leader", WITHIN, has_leader).await;
-    running
-}
-
-/// Re-admits n2 on an empty directory with all three operators. Returns its running agent.
-async fn readmit_n2(copy: &WorkingCopy, agent_program: PathBuf) -> Process {
-    let directory = copy.file("new-volume");
-    fs::create_dir(&directory).expect("a directory");
-    settings::edit(&copy.path("agent-n2/agent.toml"), |table| {
-        let gate = settings::sub(table, "gate");
-        gate.insert("directory".to_owned(), directory.clone().into());
-        gate.insert("host".to_owned(), "host2".into());
-    });
-    let agent = copy.start(agent_program, "agent", "n2");
-    let directory = format!("directory={directory}");
-    let mut create = vec!["proposal", "create", "readmit", "member:n2", "--reason", "a new volume"];
-    create.extend(["--param", "member=n2", "--param", "host=host2", "--param", &directory]);
-    create.extend(CONFIRM);
-    create.extend(["-o", "json"]);
-    let opened: serde_json::Value =
-        serde_json::from_str(&copy.stdout("ana", &create)).expect("JSON");
-    let id = opened["proposal"]["id"].as_str().expect("the proposal's id");
-    for operator in ["ana", "ben", "chen"] {
-        copy.stdout(operator, &[&["vote", "approve", id], &CONFIRM[..]].concat());
-    }
-    let shown = copy.stdout("ana", &["decision", "show", "2", "--wait"]);
-    assert!(shown.contains("effective"), "{shown}\n{}", agent.log_tail());
-    agent
-}
-
-/// Writes the amendment to the newest rules, signed by all operators, and returns its path.
-pub(crate) fn signed_upgrade(copy: &WorkingCopy) -> String {
-    let note = copy.file("upgrade.note");
-    fs::write(&note, copy.stdout("ana", &["charter", "next", "--upgrade"])).expect("the text");
-    for operator in ["ana", "ben", "chen"] {
-        let key = copy.file(&format!("operators/{operator}/key.pem"));
-        let signed = copy.stdout(operator, &["charter", "sign", "--key", &key, &note]);
-        fs::write(&note, signed).expect("the note");
-    }
-    note
-}
-
-/// Submits an amendment, and returns the error if it is refused.
-pub(crate) fn amend(copy: &WorkingCopy, note: &str) -> Result<(), String> {
-    let confirm = format!("--confirm={}", copy.charter.origin.network);
-    let output = copy.run("ana", &["charter", "amend", "--note", note, &confirm]);
-    output
-        .status
-        .success()
-        .then_some(())
-        .ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
-}
-
-pub(crate) async fn replays_equal(copy: &WorkingCopy) {
-    let export = copy.file("now.export");
-    wait::until_true("a replay equal to every coordinator's ledger", WITHIN, || {
-        fs::write(&export, copy.run("ana", &["log", "export"]).stdout).expect("the export");
-        copy.run("ana", &["log", "replay", &export]).status.success()
-    })
-    .await;
-}
+use super::site::Site;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_released_deployment_keeps_deciding_and_is_upgraded_by_amendment() {
-    let copy = WorkingCopy::new();
-    let coordinators = start_coordinators(&copy).await;
-    let n2 = readmit_n2(&copy, binary::quorate()).await;
+async fn the_first_releases_deployment_decides_only_after_its_upgrade() {
+    let mut site = Site::of("released");
+    site.start(&[1, 2, 3], &[]);
+    // n2 and n3 are tombstoned, and not asked.
+    site.until_says("upgrade CONFIRM", false, "there is no answer from agent/n1 reason").await;
+    site.until_says("upgrade CONFIRM --lost n1", false, "the charter has no daemon n1").await;
+    site.start(&[], &["n1"]);
+    site.until_gate_opens("n1").await;
+    site.assert_decides_nothing().await;
 
-    let (proof, charter) = (copy.file("2.tlog-proof"), copy.file("charter.leaf"));
-    fs::write(&proof, copy.stdout("ana", &["decision", "certificate", "2"])).expect("a file");
-    let shown = copy.stdout("ana", &["log", "verify", &proof, "--charter", &charter]);
-    assert!(shown.contains("readmit"), "{shown}");
+    let changes = [
+        "irreversible.veto-window 5m -> 1m",
+        "irreversible.share=2/3 is stricter than the default",
+        "version 2: ",
+    ];
+    let shown = site.until_says("upgrade --dry-run", true, "nothing is signed").await;
+    manual::assert_has(&shown, &changes);
+    site.until_says("upgrade", false, "NOT_CONFIRMED").await;
+    site.upgrade("").await;
+    site.assert_decides().await;
 
-    // n1's agent last reported under the released program. n3 is tombstoned and not asked.
-    let note = signed_upgrade(&copy);
-    let refusal = amend(&copy, &note).expect_err("n1 has not reported support");
-    assert!(refusal.contains("agent/n1") && !refusal.contains("agent/n3"), "{refusal}");
-    let n1 = copy.start(binary::quorate(), "agent", "n1");
-    wait::until_true("the amendment", WITHIN, || amend(&copy, &note).is_ok()).await;
-    let state = copy.path("agent-n2/data/gate.state");
-    let is_v4 =
-        || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(b"quorate-gate-state/v4\n"));
-    wait::until_true("a gate state of version 4", WITHIN, is_v4).await;
-
-    drop((coordinators, n1, n2));
+    site.running.clear();
+    let state = site.copy.path("agent-n1/data/gate.state");
     fs::remove_file(&state).expect("the gate state");
-    let _coordinators = start_coordinators(&copy).await;
-    let _n2 = copy.start(binary::quorate(), "agent", "n2");
-    wait::until_true("the agent resumes from its upgraded journal", WITHIN, is_v4).await;
-    replays_equal(&copy).await;
+    site.start(&[1, 2, 3], &["n1"]);
+    let header = format!("quorate-gate-state/v{}\n", Version::LATEST);
+    let is_new = || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(header.as_bytes()));
+    site.until("the agent resumes from its upgraded journal", is_new).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released program in QUORATE_RELEASED_BINARY"]
-async fn released_agents_work_with_these_coordinators() {
-    let released = PathBuf::from(std::env::var_os(RELEASED_BINARY).expect(RELEASED_BINARY));
-    let copy = WorkingCopy::new();
-    let _coordinators = start_coordinators(&copy).await;
-    let mut n1 = copy.start(released.clone(), "agent", "n1");
-    let _n2 = readmit_n2(&copy, released).await;
-    let note = signed_upgrade(&copy);
-    if std::env::var(RELEASED_RULES).expect(RELEASED_RULES) == Version::LATEST.to_string() {
-        wait::until_true("the amendment", WITHIN, || amend(&copy, &note).is_ok()).await;
-        let header = format!("quorate-gate-state/v{}\n", Version::LATEST);
-        let state = copy.path("agent-n1/data/gate.state");
-        let is_new = || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(header.as_bytes()));
-        wait::until_true("the released agent follows the amendment", WITHIN, is_new).await;
-    } else {
-        let refusal = amend(&copy, &note).expect_err("released agents lack the newest rules");
-        assert!(refusal.contains("agent/n1") && refusal.contains("agent/n2"), "{refusal}");
+async fn a_lost_host_with_a_coordinator_and_the_slot_is_left_out() {
+    let mut site = Site::of("released-2");
+    site.start(&[4, 5], &["n2", "n3"]);
+    let lost = "--lost coordinator/1,agent/n1";
+    site.until_says("upgrade CONFIRM", false, &format!("add {lost} ")).await;
+    site.until_says("upgrade CONFIRM --lost agent/n1", false, "no answer from coordinator/1 ")
+        .await;
+    // The coordinators wait for it too, unless the signed text gives it up.
+    let draft = site.copy.stdout("ana", &["charter", "next", "--upgrade"]);
+    let draft = Vec::from_iter(draft.lines().filter(|line| !line.starts_with("agent kv n1 ")));
+    fs::write(site.copy.path("note"), draft.join("\n") + "\n").expect("a file");
+    for operator in ["ana", "ben"] {
+        let key = site.copy.file(&format!("operators/{operator}/key.pem"));
+        let sign = ["charter", "sign", "--key", &key, &site.copy.file("note")];
+        fs::write(site.copy.path("note"), site.copy.stdout(operator, &sign)).expect("a file");
     }
-    replays_equal(&copy).await;
-    assert!(n1.is_running(), "{}", n1.log_tail());
+    site.until_says("charter amend --note @note CONFIRM", false, "reported by coordinator 1;")
+        .await;
+
+    site.upgrade(lost).await;
+    let charter = site.copy.stdout("ana", &["charter", "show", "--text"]);
+    assert!(
+        charter.contains("\nmember kv n1 ") && !charter.contains("\nagent kv n1 "),
+        "{charter}"
+    );
+    let next = site.copy.stdout("ana", &["charter", "next"]);
+    assert!(charter.contains("upgrade-without 1\n") && !next.contains("upgrade-without"), "{next}");
+
+    let confirm = "--confirm=kv --expect-answering 0";
+    site.decide("action abandon kv/4 --stopped powered-off", confirm).await;
+    site.assert_decides().await;
+}
+
+/// Signs and applies the plan for the file `collection` on coordinator `id`, and decides again.
+async fn recover(mut site: Site, id: u64, agents: &[&str]) {
+    let planned = site.json("ana", "recover plan @collection --reason lost --out @plan");
+    let raise = format!("to {}; every coordinator", Version::LATEST);
+    assert!(planned["upgrade"][0].to_string().contains(&raise), "{planned}");
+    for operator in ["ana", "ben"] {
+        site.json(operator, "recover sign @plan CONFIRM");
+    }
+    site.json("ana", &format!("recover apply @plan --config @coordinator-{id}/coordinator.toml"));
+    site.start(&[id], agents);
+    site.json("ana", "recover verify @plan --wait=2m");
+    site.assert_is_newest().await;
+    site.until("the slot is free", || site.status()["clusters"][0]["action"].is_null()).await;
+    site.assert_decides().await;
+}
+
+async fn recover_lost_quorum(name: &str, agents: &[&str]) {
+    let site = Site::of(name);
+    site.json("ana", "recover collect --config @coordinator-1/coordinator.toml --out @collection");
+    recover(site, 1, agents).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_recovery_of_a_lost_quorum_raises_the_first_releases_rules() {
+    recover_lost_quorum("released", &["n1"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_recovery_of_a_lost_quorum_raises_the_fourth_releases_rules() {
+    recover_lost_quorum("released-4", &["n1", "n2", "n3"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_restore_of_an_old_backup_raises_the_rules() {
+    let site = Site::of("released-3");
+    let config = "--config @coordinator-1/coordinator.toml";
+    site.json("ana", &format!("backup create @old.backup {config}"));
+    for id in site.coordinators {
+        fs::remove_dir_all(site.copy.path(&format!("coordinator-{id}/data"))).expect("a store");
+    }
+    site.json(
+        "ana",
+        &format!("restore @old.backup {config} --charter @charter.leaf --out @collection"),
+    );
+    recover(site, 1, &["n1", "n2", "n3"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_4_decides_meanwhile_and_parties_upgrade_by_their_quorum() {
+    let options = Options { adapter: Adapter::Counted, rules: Version::V4, ..Options::of(3) };
+    let deployment = options.started().await;
+    carry_out(&deployment, "service:before", "n1").await;
+    let confirm = format!("--confirm={}", deployment.network);
+    let json = |operator: &str, arguments: &[&str]| -> serde_json::Value {
+        let output = deployment.quorate(operator, &[arguments, &["-o", "json"]].concat());
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    };
+    assert_eq!(json("o1", &["status"])["upgrade"]["pending"], false);
+
+    let mut set = vec!["charter".to_owned(), "set".to_owned(), "parties=on".to_owned()];
+    for (n, party) in [(1, "a"), (2, "b"), (3, "c")] {
+        set.extend([
+            format!("operator.o{n}.domain={party}"),
+            format!("{}/member.n{n}.domain={party}", deployment.cluster),
+            format!("coordinator.{n}.party={party}"),
+            format!("--key={}/operators/o{n}/key.pem", deployment.root.display()),
+        ]);
+    }
+    set.push(confirm.clone());
+    drop(deployment.stdout("o1", &Vec::from_iter(set.iter().map(String::as_str))));
+
+    let upgrade = |operator| json(operator, &["upgrade", &confirm]);
+    wait::until_true("the first signature", WITHIN, || upgrade("o3")["state"] == "shared").await;
+    let last = upgrade("o1");
+    assert_eq!((&last["state"], &last["signedBy"]), (&json!("upgraded"), &json!(["o1", "o3"])));
+    let text = String::from_utf8(deployment.stdout("o2", &["charter", "show", "--text"]));
+    let version = format!("rule * version {}\n", Version::LATEST);
+    manual::assert_has(&text.expect("a text"), &["rule * parties on\n", &version]);
 }

@@ -1,11 +1,10 @@
 # shellcheck shell=bash
 # n2 and n3 are lost, and n1 does not start again: its write-ahead log is damaged. Then n2 returns.
-# The charter has the rules version in RULES.
 
 # Prints the arguments of the declaration that `status` advises, without its reason.
 advised() { quorate status | sed -nE 's/^ *quorate proposal create (declare-dead .*) --reason.*/\1/p'; }
 
-found "$SHORT" "s/^(rule \\* version) [0-9]+/\\1 $RULES/"
+found "$SHORT"
 wal=$(echo host1/agent/member/member/wal/*.wal)
 # etcd would overwrite damage beyond its last record.
 printf damaged | dd of="$wal" bs=1 seek="$(grep -abom 1 'value of first' "$wal" | cut -d : -f 1)" conv=notrunc
@@ -20,15 +19,6 @@ says 'the process ended during its start' cat first.out
 
 start host2/agent/agent.toml
 eventually refused 'DECLARED_DEAD.*keep its data' start_member_of host2
-if [ "$RULES" = 2 ]; then
-    eventually says 'charter next --upgrade' quorate status
-    refused 'DECLARED_DEAD.*charter next --upgrade' quorate proposal create declare-dead --survivor n2 \
-        --dead n1=attest:stopped --dead n3=attest:powered-off --reason test --dry-run
-    quorate charter next --upgrade > next.charter
-    quorate charter sign next.charter --key prod/operators/ana/key.pem > one.note
-    quorate charter sign one.note --key prod/operators/ben/key.pem > two.note
-    quorate charter amend --note two.note "$CONFIRM"
-fi
 eventually says 'n2 can be the survivor instead of n1.*agent hold' quorate status
 quorate status > status.out
 [ "$(grep recommended status.out | awk '{ print $1 }')" = n2 ]

@@ -4,13 +4,8 @@ use quorate_tests::manual;
 
 /// Runs the script `name` after `hosts.sh`, and returns what it printed.
 fn run(name: &str) -> String {
-    run_under(4, name)
-}
-
-/// Does the same with a rules version in `RULES`.
-fn run_under(rules: u32, name: &str) -> String {
     let scripts = ["disaster/recover/shared/hosts", &format!("disaster/recover/shared/{name}")];
-    manual::run_script(&scripts, &format!("RULES={rules}"), "20m")
+    manual::run_script(&scripts, "", "20m")
 }
 
 /// Prints the times that a script has measured. They depend on the host, so no test asserts them.
@@ -62,8 +57,8 @@ fn a_plan_bumps_the_revision_or_is_made_again_without() {
 
 #[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
-fn a_rejoined_member_with_a_rotated_key_survives_under_rules_version_2() {
-    run("version_2");
+fn a_rejoined_member_with_a_rotated_key_survives() {
+    run("rotated_key");
 }
 
 #[test]
@@ -106,12 +101,6 @@ fn status_names_a_second_choice_when_the_survivor_does_not_start() {
 #[ignore = "half a minute; needs etcd and etcdctl"]
 fn the_preflight_refuses_a_survivor_that_etcd_has_removed() {
     run("removed_survivor");
-}
-
-#[test]
-#[ignore = "two minutes; needs etcd and etcdctl"]
-fn an_upgrade_from_version_2_allows_a_second_choice() {
-    run_under(2, "failed_survivor");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# Version 2 cannot carry the reports in the charter, so the plan overrides the rule on their strength.
+# The plan carries the reports of the older agents that the survivor has a new key.
 
-found "$SHORT" 's/^rule \* version .*/rule * version 2/'
+found "$SHORT"
 replace_disk 2
 
 # `doctor` warns while no older agent knows the new key.
@@ -23,7 +23,7 @@ write 2 last
 power_off host1 host3
 quorate recover collect "$(on host2)" --out collection
 plan_and_sign collection
-planned 'override of survivor-known: the agent of an older member reported'
+planned 'carried over: older agents of kv know all joins'
 quorate recover apply recovery.plan "$(on host2)"
 quorate recover verify recovery.plan --wait
 write 2 after
