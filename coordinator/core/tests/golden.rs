@@ -13,11 +13,13 @@
 //! Under version 2 every executor passes its preflight at once, unless `open` says `preflight no`.
 
 mod common;
+mod replay;
 
 use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use common::corpus::Entry;
 use common::{CheckLevel, Draft, NETWORK, World, at, origin, times};
 use quorate_attest::id::{Digest, JournalInstance, KeyName, ProposalId};
 use quorate_attest::leaf::Leaf;
@@ -120,7 +122,12 @@ fn run(name: &str, text: &str) -> String {
 #[expect(clippy::disallowed_methods, reason = "a test that was asked for files")]
 fn keep(corpus: &Path, name: &str, world: &World) {
     let name = name.replace('/', "-");
-    fs::write(corpus.join("apply").join(&name), &world.history).expect("written");
+    let mut commands = Vec::new();
+    for Entry { command, .. } in &world.history {
+        commands.extend(u32::try_from(command.len()).expect("short").to_le_bytes());
+        commands.extend(command);
+    }
+    fs::write(corpus.join("apply").join(&name), commands).expect("written");
     fs::write(corpus.join("snapshot").join(&name), world.machine.snapshot()).expect("written");
 }
 

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 mod charter;
+pub(crate) mod corpus;
 mod preflight;
 mod statements;
 pub(crate) mod times;
@@ -108,8 +109,8 @@ pub(crate) struct World {
     pub(crate) proposals: BTreeMap<String, Proposal>,
     pub(crate) charter_changes: Vec<String>,
     pub(crate) checked: CheckLevel,
-    /// Every command that was applied, each behind its length: what the fuzzer begins with.
-    pub(crate) history: Vec<u8>,
+    /// Every command that was applied, if everything is checked.
+    pub(crate) history: Vec<corpus::Entry>,
 }
 
 /// How much is checked after every entry.
@@ -175,8 +176,6 @@ impl World {
         let version = self.machine.state().versions().in_force();
         let command = Command { version, time: self.time(), request, body };
         let bytes = command.encode();
-        self.history.extend(u32::try_from(bytes.len()).expect("short").to_le_bytes());
-        self.history.extend(&bytes);
         let command = Command::decode(&bytes).expect("a command reads back");
         let considered = (self.checked == CheckLevel::Everything && command.request.is_none())
             .then(|| self.machine.consider(self.time(), &command.body));
@@ -197,6 +196,9 @@ impl World {
             assert_eq!(considered, applied, "considering and applying differ");
         }
         self.check(&applied);
+        if self.checked == CheckLevel::Everything {
+            self.history.push(corpus::Entry::of(bytes, &applied, &self.machine));
+        }
         applied
     }
 
