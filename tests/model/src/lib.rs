@@ -14,6 +14,7 @@
 //! * [`watch`]: hosts without a gate, their arming and disarming, and a declaration among them.
 //! * [`relist`]: a static member list that grows back, with failed rejoins and agents that follow late.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
+//! * [`votes`]: the two ways to approve, by measurement and by people, for many electorates.
 //! * [`parties`]: organisations that do not trust each other, of which f use all their keys freely.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
@@ -32,4 +33,5 @@ pub mod relist;
 pub mod remediation;
 pub mod remote;
 pub mod start;
+pub mod votes;
 pub mod watch;

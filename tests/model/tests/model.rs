@@ -17,6 +17,7 @@ use quorate_model::relist::{self, Relisting};
 use quorate_model::remediation::{self, Agents, Remediation};
 use quorate_model::remote::{self, RemoteRecovery};
 use quorate_model::start::{self, Starts};
+use quorate_model::votes::{self, Voting};
 use quorate_model::watch::{self, Watching};
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -612,5 +613,32 @@ fn removing_any_rule_for_parties_breaks_a_guarantee() {
             let model = Obstruction(Parties { count, without: Some(guard) });
             assert!(breaks(model, broken), "{count} parties do not need {guard:?}");
         }
+    }
+}
+
+#[test]
+fn a_vote_keeps_its_guarantees_in_every_electorate() {
+    explore("votes", Voting { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_votes_breaks_a_guarantee() {
+    use votes::{ACCEPTED, Guard, HEEDED, RECOVERABLE, WARRANTED};
+    for (guard, broken) in [
+        (Guard::MeasuredFault, WARRANTED),
+        (Guard::NoMixture, WARRANTED),
+        (Guard::Majority, WARRANTED),
+        (Guard::TwoPeople, WARRANTED),
+        (Guard::PeopleSuffice, RECOVERABLE),
+        (Guard::LossNeedsPeople, ACCEPTED),
+        (Guard::FullRights, ACCEPTED),
+        (Guard::PlannedIsAsked, WARRANTED),
+        (Guard::PlannedIsMeasured, WARRANTED),
+        (Guard::PlannedIsBuiltIn, WARRANTED),
+        (Guard::LostAtHalf, HEEDED),
+        (Guard::LostUntilDecided, HEEDED),
+    ] {
+        let model = Voting { without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }
