@@ -101,9 +101,9 @@ impl Machine {
     /// Checks whether `body` may enter the Raft log under the version of the rules in force.
     ///
     /// # Errors
-    /// It exceeds the limits of version 1, or declares a member dead that is not observed.
-    pub fn admit(&self, now: LogTime, body: &Body) -> Result<(), Rejection> {
-        crate::evaluate::admission::check(&self.state, now, body)
+    /// The command must wait for an upgrade, or only the old rules in force would take it.
+    pub fn admit(&self, _now: LogTime, body: &Body) -> Result<(), Rejection> {
+        evaluate::admission::check(&self.state, body)
     }
 
     /// Returns `true` if `body` is a vote that certainly needs an entry at the current log time.

@@ -28,7 +28,7 @@ use quorate_attest::preflight::Purpose;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Cause;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_core::{Applied, Body, Effect, MachineVersion, Request};
+use quorate_core::{Applied, Body, Effect, MachineVersion, Rejection, Request};
 
 #[test]
 fn every_golden_script_produces_its_expected_output() {
@@ -169,6 +169,12 @@ impl Script {
                 let applied = self.world.machine.consider(self.world.time(), &body);
                 let rejection = applied.outcome.expect_err("a rejection");
                 format!("{}: {}", rejection.reason(), rejection.remedy().unwrap_or("-".to_owned()))
+            }
+            "admit" => {
+                let body = self.body(name, &words[1..]);
+                let admitted = self.world.machine.admit(self.world.time(), &body);
+                let refused = |it: Rejection| format!("{} {it}", it.reason());
+                admitted.map_or_else(refused, |()| "admitted".to_owned())
             }
             "consider" => {
                 let before = self.world.machine.state_hash();
@@ -327,7 +333,8 @@ impl Script {
             }
             ["run", cluster, by] => world.pause(cluster, Automation::Running, None, by),
             ["amend", by, change @ ..] => {
-                let changes = [change.join(" ")];
+                let changes: Vec<_> =
+                    change.split(|it| *it == "and").map(|it| it.join(" ")).collect();
                 world.amendment(&changes, &by.split('+').collect::<Vec<_>>())
             }
             ["refuse", number, cause, by] => {

@@ -53,7 +53,9 @@ pub(crate) fn code(rejection: &Rejection) -> ErrorCode {
         Rejection::DeclaredDead { .. } => DeclaredDead,
         Rejection::AlreadyDeclared { .. } => AlreadyDeclared,
         Rejection::OutsideWindow { .. } => OutsideWindow,
-        Rejection::Rule(_) | Rejection::LeafRefused { .. } => RuleRefused,
+        Rejection::Rule(_) | Rejection::LeafRefused { .. } | Rejection::UpgradePending { .. } => {
+            RuleRefused
+        }
         Rejection::BudgetExhausted { .. } => BudgetExhausted,
         Rejection::Cooldown { .. } => Cooldown,
         Rejection::RequestIdReused { .. } => RequestIdReused,
@@ -152,6 +154,9 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
         R::EvidenceRequired { incident, found } => with!(problem, incident, "have" = found, "want" = 1),
         R::RequestIdReused { id } => with!(problem, "request_id" = hex(id)),
         R::LeafRefused { rule, why } => with!(problem, rule, "facts" = why),
+        R::UpgradePending { have } => {
+            with!(problem, "rule" = "upgrade-pending", "facts" = format!("version={}", have.0))
+        }
     }
 }
 

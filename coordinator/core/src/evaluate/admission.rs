@@ -1,74 +1,81 @@
-//! Checks that keep a command out of the Raft log under rules version 1.
+//! Checks that keep a command out of the Raft log while the rules are older than the newest.
 //!
-//! They cannot be part of `apply`: old logs must replay unchanged, and an older coordinator cannot
-//! decode a statement above the limits of version 1.
+//! They cannot be part of `apply`, because old entries must give the leaves that they gave once.
+//!
+//! While an upgrade is pending, nothing new is asked or approved. Claims, reports, vetoes, pauses, acts
+//! and observations still pass, so what was started ends, and the agents can report their version.
+//! The upgrade needs no decision: a held slot does not block an amendment, and that amendment may drop
+//! the agents of lost hosts. An action of a lost executor is abandoned afterwards.
 
 use quorate_attest::charter::Version;
-use quorate_attest::log_time::LogTime;
-use quorate_attest::proposal::Proposal;
-use quorate_attest::quorum::{Electorate, Silenced};
-use quorate_attest::text::Statement;
+use quorate_attest::mutant;
+use quorate_attest::vote::{Verdict, Vote};
 
 use crate::ledger::Ledger;
-use crate::message::command::Body;
-use crate::message::rejection::Rejection;
-use crate::proposal::fit;
-use crate::rule::{self, Context, ProposalProgress};
+use crate::message::command::{Body, MachineVersion};
+use crate::message::rejection::{Lift, Rejection, RuleRefused};
+use crate::rule::rule_name;
 use crate::state::State;
 
-/// Rejects a command that exceeds the limits of version 1 while that version is in force.
-pub(crate) fn check(state: &State, now: LogTime, body: &Body) -> Result<(), Rejection> {
-    let Some(ledger) = state.ledger.as_ref().filter(|ledger| !ledger.is_v2()) else {
-        return Ok(());
-    };
-    let limits = Version::V1.limits();
-    if let Body::Open(proposal) = body {
-        check_proposal(state, ledger, proposal, now)
-    } else if let Body::Vote(vote) = body {
-        within("note", "signature lines", vote.lines.len(), limits.votes)
-    } else if let Body::Observe(observe) = body {
-        within("note", "bytes", observe.statement.text().len(), limits.observation_bytes)
-    } else {
-        Ok(())
+/// Rejects a command that the rules in force would take, and the newest would not.
+pub(crate) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
+    let Some(ledger) = &state.ledger else { return Ok(()) };
+    let charter = ledger.charter();
+    if charter.is_upgrade_pending() && waits_for_upgrade(ledger, body) {
+        return Err(Rejection::UpgradePending { have: MachineVersion(charter.version().number()) });
+    }
+    if let Body::Vote(vote) = body
+        && !charter.is_v5()
+    {
+        return check_not_rejected(state, ledger, &vote.statement);
+    }
+    Ok(())
+}
+
+fn waits_for_upgrade(ledger: &Ledger, body: &Body) -> bool {
+    match body {
+        Body::Open(_) | Body::Vote(_) | Body::Continue { .. } => !mutant::is("old-rules-decide"),
+        // A permit only records that a gate has started its member.
+        Body::Override(signed) => !ledger.history().is_permit(&signed.statement),
+        Body::Amend(signed) => signed.statement.version() < Version::LATEST,
+        Body::Found(_)
+        | Body::Veto(_)
+        | Body::Observe(_)
+        | Body::Claim(_)
+        | Body::Report(_)
+        | Body::Act(_)
+        | Body::Pause(_)
+        | Body::Refuse(_)
+        | Body::Support { .. }
+        | Body::Tick
+        | Body::Cancel { .. }
+        | Body::Preflight(_)
+        | Body::Position(_)
+        | Body::Notify(_) => false,
     }
 }
 
-fn check_proposal(
-    state: &State,
-    ledger: &Ledger,
-    proposal: &Proposal,
-    now: LogTime,
-) -> Result<(), Rejection> {
-    fit::check(ledger.charter(), proposal)?;
-    let need = approvals_needed(ledger, proposal);
-    within("proposal", "approvals to collect", need, Version::V1.limits().votes)?;
-    let context = Context {
-        ledger,
-        observations: &state.observations,
-        outages: ledger.outages(),
-        setbacks: ledger.setbacks(),
-        proposal,
-        id: proposal.id(),
-        circumstances: ProposalProgress::default(),
-        now,
-    };
-    rule::unobserved_under_v1(&context).map_or(Ok(()), Err)
-}
-
-fn approvals_needed(ledger: &Ledger, proposal: &Proposal) -> usize {
-    let tombstoned = ledger.tombstoned(&proposal.cluster);
-    let electorate =
-        Electorate::of_proposal(ledger.charter(), proposal, Silenced { tombstoned: &tombstoned });
-    electorate.map_or(0, |electorate| electorate.need as usize)
-}
-
-fn within(field: &str, unit: &str, found: usize, max: usize) -> Result<(), Rejection> {
-    if found <= max {
+/// Refuses an approval once half of the operators have rejected the proposal. Version 4 has no leaf
+/// that would end such a proposal, so it stays open until it expires.
+fn check_not_rejected(state: &State, ledger: &Ledger, vote: &Vote) -> Result<(), Rejection> {
+    let charter = ledger.charter();
+    let Some(open) = state.open.get(&vote.proposal) else { return Ok(()) };
+    let rejecters = open.votes().voters(Verdict::Reject);
+    let rejected = rejecters.filter(|name| charter.operator(name).is_some()).count();
+    let operators = charter.operator.len();
+    if vote.verdict != Verdict::Approve
+        || charter.has_parties()
+        || 2 * rejected < operators
+        || mutant::is("old-tally-outvotes-operators")
+    {
         return Ok(());
     }
-    let why = format!(
-        "it has {found} {unit}, more than {max}, the limit of rules version 1; raise the version \
-         with `quorate charter next --upgrade`"
-    );
-    Err(Rejection::Malformed { field: field.to_owned(), why })
+    Err(Rejection::from(RuleRefused {
+        rule: rule_name("rejected-by-operators"),
+        cluster: open.proposal().cluster.clone(),
+        proposal: Some(vote.proposal),
+        facts: vec![("rejections".to_owned(), format!("{rejected} of {operators} operators"))],
+        next_allowed: None,
+        lifted_by: Lift::Nothing,
+    }))
 }

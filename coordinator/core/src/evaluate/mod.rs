@@ -304,9 +304,6 @@ pub(crate) fn contradiction(
     {
         return Ok(Some(Rejection::Superseded { proposal: running.proposal_id(), why }));
     }
-    if let Some(refusal) = rule::unobserved_under_v1(&context(&verified)) {
-        return Ok(Some(refusal));
-    }
     // Empty, except for rules whose override or charter value is no longer recorded.
     let had: BTreeSet<String> = rule::refusals_on_facts(&context(grounds.observations()))
         .iter()

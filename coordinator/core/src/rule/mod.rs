@@ -190,17 +190,6 @@ pub(crate) fn refusals_at_opening(context: &Context<'_>) -> Vec<Rejection> {
     check(context, |name| AT_OPENING.contains(&name))
 }
 
-/// Returns the refusal of a declaration whose dead are not all observed, under rules version 1.
-/// `apply` does not check this in that version, so admission and cosigners do, and no override
-/// lifts it.
-pub(crate) fn unobserved_under_v1(context: &Context<'_>) -> Option<Rejection> {
-    if context.ledger.is_v2() {
-        return None;
-    }
-    let refused = named(context, "partition-not-death", observed::check(context).err()?);
-    Some(Rejection::from(RuleRefused { lifted_by: Lift::Nothing, ..refused }))
-}
-
 fn check(context: &Context<'_>, applies: impl Fn(&str) -> bool) -> Vec<Rejection> {
     RULES
         .iter()

@@ -1,7 +1,7 @@
 //! Part of `partition-not-death`: a truncated report does not prove silence (*floor*).
 //!
-//! Released agents report at most 16 facts, and a version 1 report cannot cover a very large
-//! cluster. A member that such a report omits may be alive, so it is not declared dead or replaced.
+//! The agents of early releases report at most 16 facts, and their last report may still be in the
+//! state. A member that such a report omits may be alive, so it is not declared dead or replaced.
 
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::MemberId;

@@ -150,7 +150,7 @@ impl World {
         let text = charter_text(1, "none", &self.charter_changes);
         let charter = Charter::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         let all = charter.full_operators().filter_map(|name| name.as_str().rsplit('/').next());
-        let founders = if charter.has_parties() { all.collect() } else { vec!["ana", "ben"] };
+        let founders: Vec<&str> = all.collect();
         sign_charter(&text, &founders)
     }
 

@@ -84,23 +84,9 @@ fn a_proposal_that_cannot_fit_with_its_votes_is_not_opened() {
 }
 
 #[test]
-fn version_1_keeps_its_limits_and_names_the_upgrade() {
-    let mut world = world(&[]);
+fn a_log_of_version_1_keeps_its_limits() {
+    let mut world = world(&["rule * version remove"]);
     let large = ban(&mut world, 0);
-    let small = Proposal { executor: large.executor[..1].to_vec(), ..large.clone() };
-    let (voters, facts) = (added(), added().into_iter().map(|id| format!("{id}:unreachable")));
-    let facts: Vec<String> = facts.collect();
-    let voters: Vec<&str> = voters.iter().map(String::as_str).collect();
-    let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
-    for (body, limit) in [
-        (Body::Open(large.clone()), "more than 64 \"executor\" lines"),
-        (Body::Open(small), "77 approvals to collect, more than 64"),
-        (world.vote("ban", Verdict::Approve, &voters), "110 signature lines, more than 64"),
-        (world.observe("c", "a", 1, 0, &facts), "more than 8192"),
-    ] {
-        let refused = world.machine.admit(world.time(), &body).expect_err(limit).to_string();
-        assert!(refused.contains(limit) && refused.contains("--upgrade"), "{refused}");
-    }
     let refused = world.apply(Body::Open(large)).outcome;
     assert!(matches!(refused, Err(Rejection::Malformed { .. })), "{refused:?}");
 

@@ -40,7 +40,9 @@ impl Rejection {
             Self::DeclaredDead { .. } => "DECLARED_DEAD",
             Self::AlreadyDeclared { .. } => "ALREADY_DECLARED",
             Self::OutsideWindow { .. } => "OUTSIDE_WINDOW",
-            Self::Rule(_) | Self::LeafRefused { .. } => "RULE_REFUSED",
+            Self::Rule(_) | Self::LeafRefused { .. } | Self::UpgradePending { .. } => {
+                "RULE_REFUSED"
+            }
             Self::BudgetExhausted { .. } => "BUDGET_EXHAUSTED",
             Self::Cooldown { .. } => "COOLDOWN",
             Self::RequestIdReused { .. } => "REQUEST_ID_REUSED",
@@ -95,7 +97,8 @@ impl Rejection {
             | Self::Superseded { .. }
             | Self::EvidenceRequired { .. }
             | Self::RequestIdReused { .. }
-            | Self::LeafRefused { .. } => None,
+            | Self::LeafRefused { .. }
+            | Self::UpgradePending { .. } => None,
         }
     }
 
@@ -123,6 +126,7 @@ impl Rejection {
             Self::EvidenceRequired { incident, .. } => {
                 shell::quorate("incident close").argument(incident).option("--reason", "WHY")
             }
+            Self::UpgradePending { .. } => shell::quorate("upgrade"),
             Self::UnknownProposal { .. } => shell::quorate("proposal list"),
             Self::UnknownDecision { cluster, .. } | Self::SlotFree { cluster } => {
                 shell::quorate("decision list").option("--cluster", cluster)
@@ -281,10 +285,7 @@ impl RuleRefused {
             }
             "partition-not-death" if self.fact("left_out_by").is_some() => {
                 let agent = self.fact("left_out_by").unwrap_or("the agent");
-                format!(
-                    "replace the program of {agent} with this release and restart it; if it runs \
-                     this release already, raise the rules with `quorate charter next --upgrade`"
-                )
+                format!("replace the program of {agent} with this release, and restart it")
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
@@ -307,6 +308,7 @@ impl RuleRefused {
                 let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");
                 format!("wait until its start_ms has passed, or run `{restart}`")
             }
+            "rejected-by-operators" => shell::quorate("proposal show").argument(proposal).into(),
             "operators-first" => {
                 shell::quorate("proposal show").argument(self.fact("proposal")?).into()
             }

@@ -307,6 +307,13 @@ pub enum Rejection {
         rule: String,
         why: String,
     },
+    /// The rules in force are too old to decide. Only admission gives this answer.
+    #[error(
+        "the charter has rules version {}, under which nothing new is decided or changed; each \
+         operator must run `quorate upgrade` first",
+        have.0
+    )]
+    UpgradePending { have: MachineVersion },
 }
 
 fn names(names: &[KeyName]) -> String {
