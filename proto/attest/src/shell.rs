@@ -7,7 +7,7 @@ use crate::terminal;
 /// Starts a suggested `quorate` command with its noun and verb, such as `budget reset`.
 ///
 /// ```
-/// let reset = crate::shell::quorate("budget reset");
+/// let reset = quorate_attest::shell::quorate("budget reset");
 /// let reset = reset.argument("peer:$(id)").option("--reason", "-1 disk");
 /// assert_eq!(reset.to_string(), "quorate budget reset 'peer:$(id)' '--reason=-1 disk'");
 /// ```
@@ -92,7 +92,7 @@ impl From<Command> for String {
 /// The line holds no control character: a shell computes such an argument with `printf`.
 ///
 /// ```
-/// let line = crate::shell::command(["cat", "my site/it's", "a\tb"]);
+/// let line = quorate_attest::shell::command(["cat", "my site/it's", "a\tb"]);
 /// assert_eq!(line, r#"cat 'my site/it'\''s' "$(printf 'a\011b')""#);
 /// ```
 pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String {

@@ -7,7 +7,7 @@
 //! ```no_run
 //! use quorate_client::{Client, Filter, Period, Verdict};
 //!
-//! # async fn example() -> Result<(), crate::Error> {
+//! # async fn example() -> Result<(), quorate_client::Error> {
 //! let client = Client::open("auditor/operator")?;
 //! let bans = Filter::new().kind("ban-peer");
 //!
