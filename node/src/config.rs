@@ -28,7 +28,7 @@ use crate::member::stop_check::Remains;
 use crate::probe::{Fence, ProbeAddressInvalid};
 use crate::remediations::ban::evidence::EvidenceTable;
 use crate::remediations::restart::process::ProcessAdapter;
-use crate::remediations::table::{AdapterConfigError, AgentSettings};
+use crate::remediations::table::AdapterConfigError;
 use crate::{adapters, systems};
 
 pub use self::member::MemberService;
@@ -246,28 +246,19 @@ impl Config {
     /// # Errors
     /// [`AdapterConfigError`] for the first invalid table; never for a loaded configuration.
     pub fn adapters(&self, permits: &Permits) -> Result<Adapters, AdapterConfigError> {
-        let Self { cluster, member, probe, file, gate, .. } = self;
-        let process = self.member_process.as_ref();
-        let verify = self.verify;
-        let site = Site { cluster, member, file, probe, process, verify, gate, permits };
+        let site = self.site(permits);
+        let Site { member, file, process, gate, .. } = site;
         if let Some(ProcessConfig { start_ms, stable_ms, .. }) = process
             && !site.covers(*start_ms, *stable_ms)
         {
             return Err(AdapterConfigError::Window {
-                file: file.clone(),
+                file: file.to_owned(),
                 start_ms: *start_ms,
                 stable_ms: *stable_ms,
                 verify_ms: site.verify_ms(),
             });
         }
-        let agent = AgentSettings {
-            data_dir: self.data_dir.clone(),
-            execute: self.execute,
-            charter: Some(self.charter.clone()),
-            validator_keys: self.evidence.as_ref().map(|it| it.keys().clone()).unwrap_or_default(),
-        };
-        let adapters =
-            adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);
+        let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
         let adapters = match self.process_adapter() {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
@@ -287,11 +278,25 @@ impl Config {
 
     /// Returns what must be gone before this agent's member counts as stopped.
     pub(crate) fn remains(&self) -> Remains {
-        let Self { cluster, member, probe, file, gate, .. } = self;
-        let (process, verify) = (self.member_process.as_ref(), self.verify);
-        let permits = &Permits::default();
-        let site = Site { cluster, member, file, probe, process, verify, gate, permits };
-        Remains::of(&site, &self.adapter)
+        Remains::of(&self.site(&Permits::default()), &self.adapter)
+    }
+
+    /// Returns the settings that adapters may use besides their own tables.
+    pub(crate) fn site<'a>(&'a self, permits: &'a Permits) -> Site<'a> {
+        Site {
+            cluster: &self.cluster,
+            member: &self.member,
+            file: &self.file,
+            probe: &self.probe,
+            process: self.member_process.as_ref(),
+            verify: self.verify,
+            gate: &self.gate,
+            permits,
+            data_dir: &self.data_dir,
+            execute: self.execute,
+            charter: Some(&self.charter),
+            validator_keys: self.evidence.as_ref().map(|it| it.keys()),
+        }
     }
 
     /// Returns whether decisions can fence this agent's member.

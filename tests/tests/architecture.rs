@@ -133,8 +133,6 @@ const SYSTEMS: &[(&str, &str)] = &[
 const MAY_NAME_A_SYSTEM: &[&str] = &[
     // The list of profiles.
     "node/src/systems/mod.rs",
-    // `init` has flags for one system's validators.
-    "node/src/profile/member.rs",
     // Wire protocols, which a member of any cluster may speak, and their URL schemes.
     "node/src/probe/",
     "node/src/transport/access.rs",

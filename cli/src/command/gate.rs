@@ -14,7 +14,7 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{
-    Allowed, Closed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
+    Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
 };
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
@@ -147,10 +147,8 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         decide_in_time(&mut gate, means, args, &config, env)?
     };
     let mut allowed = decided.map_err(|refusal| match (&refusal, &alone) {
-        (Closed::Refused(Refusal::Alone(_)), Some(Err(cause))) => {
-            refused_alone("argument", chain(cause), &config)
-        }
-        _ => failure(refusal, &config),
+        (Refusal::Alone(_), Some(Err(cause))) => refused_alone("argument", chain(cause), &config),
+        _ => failure(&refusal, &config),
     })?;
     let launch = match (allowed.start, alone) {
         (Start::Alone(token), Some(Ok(alone))) => {
@@ -236,7 +234,7 @@ fn refused_by_file(refused: StartRefused, config: &Config) -> Failure {
     match refused {
         StartRefused::Alone(setting) => unpermitted(&setting, config),
         StartRefused::WouldBootstrap(why) => {
-            failure(Refusal::WouldBootstrap { member, why }.into(), config).help(rejoin(config))
+            failure(&Refusal::WouldBootstrap { member, why }, config).help(rejoin(config))
         }
         StartRefused::Unfinished(why) => {
             closed("unfinished", &why).with("cluster", &config.cluster).with("member", member)
@@ -256,11 +254,11 @@ fn decide_in_time(
     args: &GateArgs,
     config: &Config,
     env: &Env,
-) -> Result<Result<Allowed, Closed>, Failure> {
+) -> Result<Result<Allowed, Refusal>, Failure> {
     let end = Instant::now() + PATIENCE;
     await_hosts(gate, args.wait_for_permit.unwrap_or(PATIENCE), config, env)?;
     let decided = match (decide(gate, means, args, end), args.wait_for_permit) {
-        (Err(Closed::Liftable { .. }), Some(limit)) => {
+        (Err(Refusal::NoFreshHead { .. }), Some(limit)) => {
             permit::wait(gate, means, limit, (config, env))
         }
         (decided, _) => decided,
@@ -291,14 +289,17 @@ fn await_hosts(gate: &Gate, limit: Duration, config: &Config, env: &Env) -> Resu
 
 /// Decides on the start. After a boot it waits for the agent, which starts together with the
 /// member.
-fn decide(gate: &Gate, means: Means<'_>, args: &GateArgs, end: Instant) -> Result<Allowed, Closed> {
+fn decide(
+    gate: &Gate,
+    means: Means<'_>,
+    args: &GateArgs,
+    end: Instant,
+) -> Result<Allowed, Refusal> {
     loop {
-        match gate.decide_with_cause(means) {
-            Err(Closed::Refused(Refusal::Unheard { .. })) if Instant::now() < end => {
-                std::thread::sleep(POLL)
-            }
+        match gate.decide(means) {
+            Err(Refusal::Unheard { .. }) if Instant::now() < end => std::thread::sleep(POLL),
             // The other hosts may be booting too.
-            Err(Closed::Liftable { is_heard: false, .. })
+            Err(Refusal::NoFreshHead { is_heard: false, .. })
                 if Instant::now() < end && args.wait_for_permit.is_none() =>
             {
                 std::thread::sleep(POLL * 4);
@@ -369,47 +370,23 @@ fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
         .help(format!("keep its agent running, then: {back}"))
 }
 
+/// The next step for a host whose key the charter does not list.
+const NEW_KEY: &str = "give the host a new key with `quorate join request`, or after a restore run \
+                       `quorate recover settle`";
 /// The next step while a settlement is open.
 const SETTLE: &str = "operators run `quorate recover settle`";
 
 /// Converts a refusal to a failure with its reason, metadata and next step.
-pub(super) fn failure(cause: Closed, config: &Config) -> Failure {
-    if let Closed::Data(wrong) = &cause {
-        return data::failure(wrong, config);
+pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
+    let failure = of_variant(refusal, config);
+    if matches!(refusal, Refusal::Data(_)) {
+        return failure;
     }
-    let explained = of_identity(&cause, config);
-    let refusal = Refusal::from(cause);
-    let failure = match explained {
-        Some((why, help)) => closed(why, &chain(&refusal)).help(help),
-        None => of_variant(&refusal, config),
-    };
     failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
 fn closed(why: &str, words: &str) -> Failure {
     Failure::local(LocalReason::GateClosed, words).with("why", why)
-}
-
-/// Returns the `why` and the next step if the cause is the host's key or an open settlement.
-fn of_identity(refusal: &Closed, config: &Config) -> Option<(&'static str, String)> {
-    let (cause, permit) = if let Closed::Liftable { cause, .. } = refusal {
-        (&**cause, format!(". Or, for one start: {}", permit::next_step(config)))
-    } else {
-        (refusal, String::new())
-    };
-    if matches!(cause, Closed::Replaced { .. }) {
-        let help = "leave the member stopped here. To use this host again, give it a new key with \
-                    `quorate join request`; after a change of key on this host, restart its agent";
-        Some(("replaced", help.to_owned()))
-    } else if matches!(cause, Closed::Unlisted { .. }) {
-        let help = "give the host a new key with `quorate join request`, or after a restore run \
-                    `quorate recover settle`";
-        Some(("unlisted", format!("{help}{permit}")))
-    } else if matches!(cause, Closed::Unsettled { .. }) {
-        Some(("unsettled", format!("{SETTLE}{permit}")))
-    } else {
-        None
-    }
 }
 
 fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
@@ -458,7 +435,13 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::Unheard { .. } => closed("boot", &words)
             .help("correct this host's clock and let its agent reach the coordinators"),
         Refusal::NoFreshHead { cause, .. } => {
-            let mut failure = of_variant(cause, config).help(permit::next_step(config));
+            let permit = permit::next_step(config);
+let help = match **cause {
+Refusal::Unlisted { .. } => format!("{NEW_KEY}. Or, for one start: {permit}"),
+Refusal::Unsettled { .. } => format!("{SETTLE}. Or, for one start: {permit}"),
+_ => permit,
+};
+let mut failure = of_variant(cause, config).help(help);
             failure.message = words;
             failure
         }
@@ -468,6 +451,13 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
              which after a failover or an isolation is: {}",
             unisolate(config)
         )),
+        Refusal::Replaced { .. } => closed("replaced", &words).help(
+            "leave the member stopped here. To use this host again, give it a new key with \
+             `quorate join request`; after a change of key on this host, restart its agent",
+        ),
+        Refusal::Unlisted { .. } => closed("unlisted", &words).help(NEW_KEY),
+        Refusal::Unsettled { .. } => closed("unsettled", &words).help(SETTLE),
+        Refusal::Data(wrong) => data::failure(wrong, config),
         Refusal::Alarm { .. } => closed("alarm", &words).help(
             "investigate which coordinators signed both heads, then enrol a new journal for \
                  the agent",

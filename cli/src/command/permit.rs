@@ -13,7 +13,7 @@ use quorate_attest::number::{DecisionNumber, Epoch};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::wording::{self, PERMIT_REQUEST_END};
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Closed, Gate, Means, Refusal};
+use quorate_node::gate::{Allowed, Gate, Means, Refusal};
 use quorate_node::host::ProcessConfig;
 use quorate_ops::failure::Failure;
 use quorate_ops::files::AGENT_CONFIG;
@@ -215,14 +215,14 @@ pub(super) fn wait(
     means: Means<'_>,
     limit: Duration,
     (config, env): (&Config, &Env),
-) -> Result<Allowed, Closed> {
+) -> Result<Allowed, Refusal> {
     let began = Instant::now();
     request(gate, Some(limit), config, env)?;
     let mut said = String::new();
     loop {
-        match gate.decide_with_cause(means) {
-            Err(closed @ Closed::Liftable { .. }) if began.elapsed() < limit => {
-                let words = Refusal::from(closed).to_string();
+        match gate.decide(means) {
+            Err(closed @ Refusal::NoFreshHead { .. }) if began.elapsed() < limit => {
+                let words = closed.to_string();
                 if words != said {
                     env.printer.say(format!("gate: {words}"));
                     said = words;

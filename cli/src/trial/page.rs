@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_attest::wording::DiskProblem;
+use quorate_attest::reading::ReadingProblem;
 use quorate_proto::pb::v1::{
     ActiveBan, AgentAlarm, AgentState, Alarm, ClusterReading, ClusterStatus, Decision,
     MemberReading, MemberState, MemberStatus, ReadingSource,
@@ -179,8 +179,8 @@ impl Page {
     pub(super) fn shows_no_data(&self, member: &str) -> bool {
         self.readings().filter(|it| it.member == member).any(|it| {
             matches!(
-                DiskProblem::decode(&it.problem),
-                Some(DiskProblem::Unreadable | DiskProblem::DataGone)
+                ReadingProblem::decode(&it.problem),
+                Some(ReadingProblem::Unreadable | ReadingProblem::DataGone)
             ) || (it.source() == ReadingSource::Disk && it.position == Some(0))
         })
     }

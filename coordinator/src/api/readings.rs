@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
+    reading::ReadingProblem,
     reading::{AlarmKind, ClusterAlarm, ClusterReadings, ReadingNote, Role, Source, Verdict},
-    wording::DiskProblem,
 };
 use quorate_core::{Bar, Ledger, Machine};
 use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
@@ -147,7 +147,7 @@ fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
     };
     let is_fresh = note.is_fresh(now);
     // The signed sentence says that a reading is under way, which may still await a request.
-    let problem = if reading.disk_problem() == Some(DiskProblem::Pending) {
+    let problem = if reading.known_problem() == Some(ReadingProblem::Pending) {
         Some("it is stopped, and its disk has not been read".to_owned())
     } else {
         reading.problem.clone()

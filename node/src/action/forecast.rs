@@ -1,16 +1,6 @@
 //! The obstacles that a preflight in a healthy cluster predicts for an outage (*true-forecast*).
 
-use quorate_attest::wording::{self, DiskProblem};
-
 use super::{ConditionResult, Precondition, Preflight};
-
-/// The start of the problem in the reading of a stopped member whose disk could not be read.
-pub const DISK_UNREADABLE: &str = DiskProblem::Unreadable.sentence();
-/// The problem in the reading of a stopped member whose disk is empty, although it held data.
-pub const DATA_GONE: &str = DiskProblem::DataGone.sentence();
-/// The start of the problem in the reading of a running member that waits to be added to its cluster.
-/// The rest says how to add it.
-pub const NOT_ADDED: &str = wording::NOT_ADDED;
 
 /// The preconditions that hold only in an outage, by their name up to the first colon.
 const ONLY_IN_AN_OUTAGE: [&str; 7] =

@@ -39,7 +39,6 @@ use quorate_attest::remediation::Kind;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
-pub use self::forecast::{DATA_GONE, DISK_UNREADABLE, NOT_ADDED};
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub(crate) use self::permit::PermitOffers;
 pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
@@ -47,13 +46,12 @@ use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
-pub use self::reader::DiskOpener;
 pub(crate) use self::reader::LIMIT;
 pub use self::reader::MemberReader;
+pub use self::reader::{DiskError, DiskOpener};
 use self::role::Roles;
 pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};
-use crate::host::GateConfig;
 use crate::host::orphan::kill_orphans;
 
 /// A request to an adapter: a kind, a target and parameters, exactly as voted on.
@@ -461,7 +459,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Measures, before any vote, whether the action can be finished and verified.
     ///
     /// It has no effect on the target. The default reports the preconditions of [`prepare`](Self::prepare) and the
-    /// member's [`position`](Self::position).
+    /// member's [`position`](role::ClusterView::position).
     async fn preflight(
         &self,
         action: &Action,
@@ -469,7 +467,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
         let prepared = self.prepare(action, plan, deadline).await?;
-        let position = self.position(deadline).await;
+        let position = self.roles().position(deadline).await;
         Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
     }
 
@@ -547,116 +545,6 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     ) -> Verdict {
         let _ = proposal;
         self.verify(prepared, deadline).await
-    }
-
-    // The agent reaches the roles through the methods below, because adapters that predate
-    // `roles` override them. A new adapter implements the role instead.
-
-    /// Calls [`role::ClusterView::signals`].
-    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
-        if let Some(cluster) = self.roles().cluster
-            && let Some(signals) = cluster.signals(action, deadline).await
-        {
-            return signals;
-        }
-        self.probe(action, deadline).await
-    }
-
-    /// Calls [`role::ClusterView::position`].
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.roles().cluster?.position(deadline).await
-    }
-
-    /// Calls [`role::ClusterView::versions`].
-    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
-        let Some(cluster) = self.roles().cluster else { return BTreeMap::new() };
-        cluster.versions(deadline).await
-    }
-
-    /// Calls [`role::ClusterView::voters_outside`].
-    async fn voters_outside(
-        &self,
-        members: &BTreeSet<MemberId>,
-        deadline: Duration,
-    ) -> BTreeMap<MemberId, bool> {
-        let Some(cluster) = self.roles().cluster else { return BTreeMap::new() };
-        cluster.voters_outside(members, deadline).await
-    }
-
-    /// Calls [`role::ClusterView::note_address`].
-    fn note_address(&self, member: &MemberId, address: &str) {
-        if let Some(cluster) = self.roles().cluster {
-            cluster.note_address(member, address);
-        }
-    }
-
-    /// Calls [`role::ClusterView::snapshots`].
-    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        self.roles().cluster?.snapshots()
-    }
-
-    /// Calls [`role::ClusterView::restart_judge`].
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        self.roles().cluster?.restart_judge()
-    }
-
-    /// Calls [`role::ClusterView::joiner`].
-    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        self.roles().cluster?.joiner(gate)
-    }
-
-    /// Calls [`role::MemberControl::note_answer`].
-    fn note_answer(&self) {
-        if let Some(member) = self.roles().member {
-            member.note_answer();
-        }
-    }
-
-    /// Calls [`role::MemberControl::is_starting`].
-    async fn is_starting(&self) -> bool {
-        let Some(member) = self.roles().member else { return false };
-        member.is_starting().await
-    }
-
-    /// Calls [`role::MemberControl::stop_member`].
-    async fn stop_member(&self, deadline: Duration) -> Halted {
-        let Some(member) = self.roles().member else { return role::cannot_stop() };
-        member.stop_member(deadline).await
-    }
-
-    /// Calls [`role::Detector::find`].
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        let Some(detector) = self.roles().detector else { return Vec::new() };
-        detector.find(kind, deadline).await
-    }
-
-    /// Calls [`role::Detector::takes_part`].
-    async fn takes_part(&self, stall: &Finding, deadline: Duration) -> bool {
-        let Some(detector) = self.roles().detector else { return false };
-        detector.takes_part(stall, deadline).await
-    }
-
-    /// Calls [`role::Bans::evidence`].
-    async fn evidence(
-        &self,
-        action: &Action,
-        named: &[Digest],
-        deadline: Duration,
-    ) -> Precondition {
-        match self.roles().bans {
-            Some(bans) => bans.evidence(action, named, deadline).await,
-            None => Precondition::new(
-                "evidence",
-                ConditionResult::Unknown,
-                "this adapter verifies no evidence",
-            ),
-        }
-    }
-
-    /// Calls [`role::Bans::listed`].
-    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
-        let Some(bans) = self.roles().bans else { return Ok(Vec::new()) };
-        bans.listed(targets, deadline).await
     }
 }
 

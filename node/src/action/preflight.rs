@@ -62,7 +62,8 @@ pub(crate) async fn measure_preflight(
         why: format!("the adapter did not finish within {} s", PREFLIGHT_MAX.as_secs()),
     })??;
     if measured.position.is_none() && !measured.replaces_data && action.kind == Kind::DeclareDead {
-        measured.position = timeout(deadline * 2, adapter.position(deadline)).await.ok().flatten();
+        measured.position =
+            timeout(deadline * 2, adapter.roles().position(deadline)).await.ok().flatten();
     }
     Ok(measured)
 }

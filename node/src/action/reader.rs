@@ -8,8 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
-use quorate_attest::reading::{Reading, Role};
-use quorate_attest::wording::DiskProblem;
+use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_proto::pb::v1::HostCheck;
 
 use crate::host::OtherData;
@@ -17,11 +16,51 @@ use crate::host::OtherData;
 /// The name under which `doctor` reports [`MemberReader::limits`].
 pub(crate) const LIMIT: &str = "limit";
 
+/// The reason why a member's disk gives no reading.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum DiskError {
+    /// The system's data cannot be read from a disk at all, perhaps with the cause.
+    #[error("this system's data cannot be read while it is stopped{}", detail(.0.as_deref()))]
+    Unsupported(Option<String>),
+    /// The disk can be read only once the member has stopped, perhaps with what remains of it.
+    #[error("the running member holds its data{}", detail(.0.as_deref()))]
+    InUse(Option<String>),
+    /// Only a reader that may write can read it, and that awaits a request.
+    #[error("{}", ReadingProblem::Pending)]
+    Pending,
+    /// The reading failed. The text names the cause and the next step.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl DiskError {
+    /// Returns whether it says nothing about the disk, because no reading was possible.
+    pub(crate) const fn is_expected(&self) -> bool {
+        matches!(self, Self::Unsupported(_) | Self::InUse(_))
+    }
+}
+
+impl From<String> for DiskError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
+impl From<DiskError> for String {
+    fn from(error: DiskError) -> Self {
+        error.to_string()
+    }
+}
+
+fn detail(text: Option<&str>) -> String {
+    text.map(|text| format!(": {text}")).unwrap_or_default()
+}
+
 /// A reader of a stopped member that may change its files, as a crash recovery does.
 #[async_trait]
 pub trait DiskOpener: Send + Sync {
     /// Reads the disk for something that an operator asked for. [`MemberReader::read_disk`] then gives
-    /// the result until the files change, and otherwise fails with [`DiskProblem::Pending`].
+    /// the result until the files change, and otherwise fails with [`DiskError::Pending`].
     ///
     /// Returns `false` if there is no result, because the member runs or its files are changing.
     async fn open_disk(&self) -> bool;
@@ -33,7 +72,7 @@ pub trait DiskOpener: Send + Sync {
     async fn open_at_gate(&self);
 
     /// Like [`MemberReader::read_disk`], but also while a start is under way.
-    async fn read_at_gate(&self) -> Result<Reading, String>;
+    async fn read_at_gate(&self) -> Result<Reading, DiskError>;
 }
 
 /// The role of an adapter that reads its own member's role, history and position.
@@ -88,8 +127,8 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// The data cannot be read, or this system has no way to read it.
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        Err(DiskProblem::Unsupported.to_string())
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        Err(DiskError::Unsupported(None))
     }
 
     /// Returns how wrong data could displace a better copy. By default it does so in a quorum if the

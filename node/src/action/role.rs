@@ -32,6 +32,13 @@ pub struct Roles<'a> {
     pub rehearsal: Option<&'a dyn AloneSteps>,
 }
 
+impl Roles<'_> {
+    /// Returns the member's [position](ClusterView::position), if the adapter can measure one now.
+    pub async fn position(self, deadline: Duration) -> Option<u64> {
+        self.cluster?.position(deadline).await
+    }
+}
+
 /// The directories that a recovery writes.
 #[derive(Debug, Clone, Default)]
 pub struct Footprint {
@@ -128,7 +135,7 @@ pub trait MemberControl: Send + Sync + fmt::Debug {
     }
 }
 
-pub(super) fn cannot_stop() -> Halted {
+pub(crate) fn cannot_stop() -> Halted {
     Halted::Unknown("the adapter that restarts the member cannot stop it".to_owned())
 }
 

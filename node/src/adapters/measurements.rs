@@ -8,7 +8,7 @@ use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::remediation::Kind;
 
 use super::Adapters;
-use crate::action::{Action, Measure};
+use crate::action::{Action, Adapter, Measure, Observation};
 use crate::host::join::join_all;
 use crate::host::patience;
 use crate::host::program::Program;
@@ -44,7 +44,7 @@ impl Adapters {
                 let action = Action { kind, ..action.clone() };
                 calls.push(async move {
                     // The adapter's own deadline comes first, so that it can say "unreachable".
-                    let measured = adapter.signals(&action, deadline.mul_f32(0.75));
+                    let measured = signals(&*adapter, &action, deadline.mul_f32(0.75));
                     patience::timeout(deadline, measured).await.ok()
                 });
             }
@@ -67,4 +67,14 @@ pub(crate) async fn measure_by_command(
     let output = command.env("QUORATE_MEMBER", member).succeeds(deadline).await?;
     let first = output.trim().lines().next();
     Ok(first.map_or(Measure::Absent, |line| Measure::Value(line.trim().to_owned())))
+}
+
+/// Takes the measurements that `adapter` offers to playbooks, which by default are those of its probe.
+async fn signals(adapter: &dyn Adapter, action: &Action, deadline: Duration) -> Observation {
+    if let Some(cluster) = adapter.roles().cluster
+        && let Some(signals) = cluster.signals(action, deadline).await
+    {
+        return signals;
+    }
+    adapter.probe(action, deadline).await
 }

@@ -10,7 +10,6 @@ mod set;
 pub use self::evidence::EvidenceCheck;
 pub(crate) use self::evidence::OFFENCES_FILE;
 pub(crate) use self::measurements::{AdapterGroup, measure_by_command};
-pub(crate) use self::registry::build_for;
 pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach, unknown_adapter};
 pub use self::set::Adapters;
 pub use crate::host::orphan::kill_orphans;

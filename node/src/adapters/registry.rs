@@ -2,7 +2,6 @@
 //! `[adapter.NAME]`.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use quorate_attest::remediation::{Class, Kind};
@@ -21,7 +20,7 @@ use crate::remediations::ban::{self, ban_list, nftables};
 use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
 use crate::remediations::restart::{service, systemd};
-use crate::remediations::table::{AdapterConfigError, AgentSettings, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
 
@@ -116,19 +115,9 @@ pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
         && !carriers_of(kind).any(|known| known == name || is_capability(known))
 }
 
-/// Builds the adapters of all tables, for an agent with the settings that `init` writes.
+/// Builds the adapters of all tables.
 pub fn build(
     site: &Site<'_>,
-    tables: &BTreeMap<String, config::Value>,
-) -> Result<Adapters, AdapterConfigError> {
-    let data_dir = site.path(Path::new("data"));
-    build_for(site, &AgentSettings::at(data_dir), tables)
-}
-
-/// Builds the adapters of all tables.
-pub(crate) fn build_for(
-    site: &Site<'_>,
-    agent: &AgentSettings,
     tables: &BTreeMap<String, config::Value>,
 ) -> Result<Adapters, AdapterConfigError> {
     let mut adapters = Adapters::none();
@@ -139,12 +128,12 @@ pub(crate) fn build_for(
     let state = AgentState::default();
     let peers = Peers::new(site, state.clone());
     let reader =
-        systems::profiles().find_map(|system| system.reader?(site, service.clone(), &peers, agent));
+        systems::profiles().find_map(|system| system.reader?(site, service.clone(), &peers));
     let mut guarded = GuardedSystems { reader, agent: state, ..GuardedSystems::default() };
     let mut in_order: Vec<_> = tables.keys().collect();
     in_order.sort_by_key(|name| is_capability(name));
     for name in in_order {
-        let table = Table::new(name, site, &shared, &guarded, agent);
+        let table = Table::new(name, site, &shared, &guarded);
         let known = all().find(|(known, ..)| known == name);
         let (_, build, _) = known.ok_or_else(|| AdapterConfigError::Unknown {
             name: name.clone(),
@@ -157,7 +146,7 @@ pub(crate) fn build_for(
         if name == "fence" {
             // The adapter registers the same programs.
             let apart = GuardedSystems { programs: Programs::default(), ..guarded.clone() };
-            let table = Table::new(name, site, &shared, &apart, agent);
+            let table = Table::new(name, site, &shared, &apart);
             adapters.power_proofs = Some(failover::PowerProofs::new(site, &table)?);
         }
         let adapter = build(site, table)?;

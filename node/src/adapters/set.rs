@@ -14,7 +14,7 @@ use quorate_attest::watch::HostMode;
 use super::EvidenceCheck;
 use super::registry::is_capability;
 use crate::action::chain::Chain;
-use crate::action::role::Starts;
+use crate::action::role::{ClusterView, MemberControl, Starts};
 use crate::action::{Adapter, Carrier, Description, DiskOpener, MemberReader, PrepareRefused};
 use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
@@ -168,7 +168,10 @@ impl Adapters {
     #[must_use]
     pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {
         let joiner = self.by_kind.values().find_map(|listed| {
-            Some((listed.table.as_ref()?.parse().ok()?, listed.adapter.joiner(gate)?))
+            Some((
+                listed.table.as_ref()?.parse().ok()?,
+                listed.adapter.roles().cluster?.joiner(gate)?,
+            ))
         });
         let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
@@ -186,11 +189,9 @@ impl Adapters {
 
     /// Returns the members' versions by `[adapter.data]`, or else by the first adapter that knows any.
     pub(crate) async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
-        let data = self.data.iter().map(|data| Arc::clone(data) as Arc<dyn Adapter>);
-        let others = self.by_kind.values().map(|listed| Arc::clone(&listed.adapter));
-        let all: Vec<_> = data.chain(others).collect();
-        for adapter in all {
-            let versions = adapter.versions(deadline).await;
+        let data = self.data.iter().filter_map(|data| data.roles().cluster);
+        for cluster in Vec::from_iter(data.chain(self.cluster_views())) {
+            let versions = cluster.versions(deadline).await;
             if !versions.is_empty() {
                 return versions;
             }
@@ -262,13 +263,28 @@ impl Adapters {
 
     /// Tells every adapter the new client address of another member.
     pub(crate) fn note_address(&self, member: &MemberId, address: &str) {
-        self.by_kind.values().for_each(|listed| listed.adapter.note_address(member, address));
+        self.cluster_views().for_each(|cluster| cluster.note_address(member, address));
+    }
+
+    fn cluster_views(&self) -> impl Iterator<Item = &dyn ClusterView> {
+        self.by_kind.values().filter_map(|listed| listed.adapter.roles().cluster)
+    }
+
+    /// Returns the role of the adapter that restarts this agent's member.
+    pub(crate) fn member_control(&self) -> Option<&dyn MemberControl> {
+        self.by_kind.get(&Kind::Restart)?.adapter.roles().member
+    }
+
+    /// Returns whether the member has started recently and has not answered since.
+    pub(crate) async fn is_member_starting(&self) -> bool {
+        let Some(member) = self.member_control() else { return false };
+        member.is_starting().await
     }
 
     /// Has the cluster's own adapter verify each `restart`, if it can.
     #[must_use]
     pub(crate) fn judging_restarts(mut self) -> Self {
-        let judge = self.by_kind.values().find_map(|listed| listed.adapter.restart_judge());
+        let judge = self.cluster_views().find_map(ClusterView::restart_judge);
         let judge = judge.or_else(|| self.guarded.judge());
         if let (Some(judge), Some(listed)) = (judge, self.by_kind.get_mut(&Kind::Restart)) {
             let restarter = Arc::clone(&listed.adapter);

@@ -22,10 +22,9 @@ pub fn open_checks(config: &Config, charter: &Charter, adapters: &Adapters, is_n
             checks.register(Check::Probe, &member, &probe.setting());
         }
     }
-    let hosts = config.fence_hosts().unwrap_or_default();
     for fence in &config.fence {
         let mut setting = fence.command.clone();
-        setting.extend(hosts.iter().find(|(it, _)| it == fence).map(|(_, key)| key.to_string()));
+        setting.extend(fence.host_key.map(|key| key.to_string()));
         checks.register(Check::FenceProbe, &fence.member, &setting);
     }
     checks.open(&config.data_dir, is_new_agent);

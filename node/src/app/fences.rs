@@ -5,7 +5,6 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, Digest, MemberId};
-use quorate_attest::key::KeyId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -44,7 +43,6 @@ pub(super) async fn test_power(member: MemberId, devices: PowerProofs) {
 /// The program of a `[[fence]]` table, and the receivers of its answers.
 pub(super) struct FenceProbe {
     pub(super) fence: Fence,
-    pub(super) host_key: Option<KeyId>,
     pub(super) cluster: ClusterId,
     pub(super) agent: AgentState,
     /// Gets every answer.
@@ -83,7 +81,8 @@ impl FenceProbe {
                 disputed = None;
                 checks.record(Check::FenceProbe, member, Standing::Confirmed);
             }
-            let why = self.agent.check_device((&self.cluster, member), "[[fence]]", self.host_key);
+            let why =
+                self.agent.check_device((&self.cluster, member), "[[fence]]", self.fence.host_key);
             let unreliable = checks.counts(Check::FenceProbe, member).map_err(|it| it.to_string());
             let why = why.and(unreliable).err().filter(|_| answer.is_some());
             if let Some(why) = why.as_ref().filter(|_| why != told) {

@@ -8,8 +8,8 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::{ReadingNote, Source};
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::blocking;
 use quorate_platform::resolve::timeout;
 
@@ -90,7 +90,7 @@ impl FirstStart {
 /// Returns whether a stopped member's disk has data. One that cannot be read may have some.
 fn shows_data(note: &ReadingNote) -> bool {
     note.source == Source::Disk && note.reading.position > Some(0)
-        || note.reading.disk_problem() == Some(DiskProblem::Unreadable)
+        || note.reading.known_problem() == Some(ReadingProblem::Unreadable)
 }
 
 #[cfg(test)]
@@ -103,12 +103,12 @@ mod tests {
     #[test]
     fn only_a_disk_that_has_data_or_cannot_be_read_shows_an_earlier_run() {
         let (world, signer) = (World::new(), note_signer("agent", "n1"));
-        let unreadable = format!("{}: its data may be half copied", DiskProblem::Unreadable);
+        let unreadable = format!("{}: its data may be half copied", ReadingProblem::Unreadable);
         for (source, position, problem, has_run) in [
             (Source::Disk, Some(41), None, true),
             (Source::Memory, None, Some(unreadable.as_str()), true),
             (Source::Disk, Some(0), None, false),
-            (Source::Memory, None, Some(DiskProblem::Pending.sentence()), false),
+            (Source::Memory, None, Some(&*ReadingProblem::Pending.to_string()), false),
             // It is in its first start, and does not answer the probe yet.
             (Source::Running, Some(1), None, false),
         ] {

@@ -20,7 +20,6 @@ use crate::adapters::Adapters;
 use crate::adapters::rehearsal::{self, Rehearsal};
 use crate::config::Config;
 use crate::log::link::Link;
-use crate::member::site::Site;
 
 /// The shortest and the longest pause between two inspections. A slow one pauses as long as it ran.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
@@ -104,14 +103,13 @@ async fn inspect(
     if let Some(backups) = adapters.backups() {
         inspection.checks.push(super::backups::check(backups).await);
     }
-    let Config { cluster, member, probe, file, gate, .. } = config;
+    let cluster = &config.cluster;
     let Some(system) = charter.cluster(cluster).map(|line| &line.adapter) else {
         inspection.checks.push(unusable(&format!("the charter has no cluster {cluster}")));
         return inspection;
     };
-    let (process, verify, permits) =
-        (config.member_process.as_ref(), config.verify, &Permits::default());
-    let site = Site { cluster, member, file, probe, process, verify, gate, permits };
+    let permits = Permits::default();
+    let site = config.site(&permits);
     let fence = config.adapter.get("fence");
     let rehearsal = Rehearsal { site, fence, adapters, charter, system };
     let ((), restore, hindrances) = tokio::join!(

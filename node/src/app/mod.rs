@@ -356,11 +356,8 @@ impl Running {
                 self.spawn("fence", fences::watch_power(member, devices, probed, says));
             }
         }
-        // If the file has become unreadable, each probe is for its member's first host.
-        let hosts = config.fence_hosts().unwrap_or_default();
         for fence in config.fence.iter().cloned() {
             let probe = FenceProbe {
-                host_key: hosts.iter().find(|(it, _)| *it == fence).map(|(_, key)| *key),
                 fence,
                 cluster: config.cluster.clone(),
                 agent: adapters.agent().clone(),

@@ -23,8 +23,8 @@ use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, StopDelivery};
 use crate::host::identity::HostIdentity;
 use crate::journal::JournalHandle;
-use crate::playbook::{PlaybookFile, Registry};
 use crate::voter::vote::Guard;
+use crate::{Playbook, Registry};
 
 impl Gate {
     /// Creates the gate of the member that `config` names.
@@ -122,18 +122,18 @@ pub(super) fn shelf(
             continue;
         }
         let bytes = file::read(&path, file::TEXT_BYTES_MAX);
-        let parsed = bytes.and_then(PlaybookFile::from_bytes).map_err(failed(&path))?;
+        let parsed = bytes.and_then(Playbook::from_file).map_err(failed(&path))?;
         let refused = |why| AgentError::Playbook { path, why: Box::new(why) };
-        let playbook = parsed.and_then(|(file, text)| {
-            if is_ours(&file.playbook.system) {
-                file.playbook.check_parameters(&carrier)?;
+        let playbook = parsed.and_then(|(playbook, text)| {
+            if is_ours(&playbook.system) {
+                playbook.check_parameters(&carrier)?;
             }
-            playbooks.extend(PlaybookFile::normalised(&text));
-            Ok(file)
+            playbooks.extend(Playbook::normalised(&text));
+            Ok(playbook)
         });
         playbooks.push(playbook.map_err(refused)?);
     }
-    Ok(Registry::of_files(playbooks))
+    Ok(Registry::new(playbooks))
 }
 
 /// Builds the task that keeps the member stopped.

@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use quorate_attest::id::MemberId;
-use quorate_attest::key::KeyId;
 use serde::Deserialize;
 
-use super::{Config, ConfigError, named, span};
+use super::{ConfigError, named, span};
 use crate::probe::{Fence, Probe, ProbeConfig};
 use crate::transport::{Access, AccessInvalid};
 
@@ -80,35 +79,13 @@ pub(super) struct FenceTable {
     host_key: Option<String>,
 }
 
-impl Config {
-    /// Reads the `[[fence]]` probes that have a `host_key`, which the released [`Fence`] lacks.
-    pub(crate) fn fence_hosts(&self) -> Result<Vec<(Fence, KeyId)>, ConfigError> {
-        #[derive(Deserialize)]
-        struct Tables {
-            #[serde(default)]
-            fence: Vec<FenceTable>,
-        }
-        let mut bound = Vec::new();
-        for table in Self::document::<Tables>(&self.file)?.fence {
-            if let Some(key) = table.host_key()? {
-                bound.push((table.check()?, key));
-            }
-        }
-        Ok(bound)
-    }
-}
-
 impl FenceTable {
-    fn host_key(&self) -> Result<Option<KeyId>, ConfigError> {
-        self.host_key.as_ref().map(|id| named("fence.host_key", id)).transpose()
-    }
-
     pub(super) fn check(self) -> Result<Fence, ConfigError> {
-        self.host_key()?;
+        let host_key = self.host_key.map(|id| named("fence.host_key", &id)).transpose()?;
         let member = named("fence.member", &self.member)?;
         match self.command.first() {
             Some(program) if program.starts_with('/') => {
-                Ok(Fence { member, command: self.command })
+                Ok(Fence { member, command: self.command, host_key })
             }
             Some(_) | None => Err(ConfigError::Name {
                 key: "fence.command",

@@ -145,9 +145,10 @@ impl Executor {
             }
         }
         let Ok(adapter) = self.adapters.of(Kind::BanPeer) else { return false };
+        let Some(bans) = adapter.roles().bans else { return false };
         !ban.evidence.is_empty()
             && adapter.describe().judges.contains(&Kind::BanPeer)
-            && adapter.evidence(&Action::of(ban), &ban.evidence, VERIFY_ONE).await.holds()
+            && bans.evidence(&Action::of(ban), &ban.evidence, VERIFY_ONE).await.holds()
     }
 
     /// Returns whether a decision has banned the target. Any other entry of a ban list is the owner's.

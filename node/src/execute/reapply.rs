@@ -69,7 +69,10 @@ pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), 
     // One reading of a list settles all bans on it, which spares a rate-limited API.
     let targets: Vec<Word> = bans.iter().map(|ban| ban.action.target.clone()).collect();
     let deadline = executor.deadlines.measure;
-    let listed = resolve::timeout(deadline * 2, adapter.listed(&targets, deadline)).await;
+    let listed = match adapter.roles().bans {
+        Some(list) => resolve::timeout(deadline * 2, list.listed(&targets, deadline)).await,
+        None => Ok(Ok(Vec::new())),
+    };
     let listed = listed.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()));
     let is_open =
         |ban: &BanDecision| listed.as_ref().is_ok_and(|it| !it.contains(&ban.action.target));

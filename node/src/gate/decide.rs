@@ -19,7 +19,6 @@ use quorate_attest::watch::HostMode;
 use quorate_proto::boot_wait::WaitStatus;
 
 use super::ask::Agent;
-use super::closed::Closed;
 use super::disk::DiskGuard;
 use super::judge::{Who, judge_alone, judge_start};
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
@@ -234,11 +233,6 @@ impl Gate {
     /// # Errors
     /// [`Refusal`]: nothing is to be started.
     pub fn decide(&self, means: Means<'_>) -> Result<Allowed, Refusal> {
-        self.decide_with_cause(means).map_err(Refusal::from)
-    }
-
-    /// Like [`Self::decide`], but each cause has a variant of its own.
-    pub fn decide_with_cause(&self, means: Means<'_>) -> Result<Allowed, Closed> {
         let mut openings = if self.disk.launch.is_some() { OPENINGS_MAX } else { 0 };
         loop {
             if let Some(allowed) = self.decide_locked(means, openings > 0)? {
@@ -251,13 +245,13 @@ impl Gate {
 
     /// Decides under the lock of starts. Returns `None` if the start is due, and the agent `may_open`
     /// the disk and has yet to. It needs that lock to do so.
-    fn decide_locked(&self, means: Means<'_>, may_open: bool) -> Result<Option<Allowed>, Closed> {
+    fn decide_locked(&self, means: Means<'_>, may_open: bool) -> Result<Option<Allowed>, Refusal> {
         // Before anything is looked at, so that a hold that is not seen here waits for this start.
         let starting = match held::starting(&self.data_dir) {
             Ok(starting) => Some(starting),
             // No agent was ever enrolled here, so none holds.
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => None,
-            Err(source) => return Err(Refusal::Place { source }.into()),
+            Err(source) => return Err(Refusal::Place { source }),
         };
         let asked = Agent::ask(&self.data_dir, &self.who);
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
@@ -268,14 +262,14 @@ impl Gate {
         let (view, warning, outdated) = judged.map_err(|why| self.explained(why))?;
         let standing = self.standing(view.history())?;
         if standing == KeyStanding::Replaced {
-            return Err(Closed::Replaced { member: self.who.member.clone() });
+            return Err(Refusal::Replaced { member: self.who.member.clone() });
         }
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
         let start = match asked {
             Ok((_, Answer::Ordinary)) => Start::Ordinary,
-            Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token).into()),
+            Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token)),
             Ok((agent, Answer::Alone { certificate, .. })) => {
                 // Nothing replaces the fresh head of a start alone.
                 if let Some(outdated) = outdated {
@@ -284,7 +278,7 @@ impl Gate {
                 let token = self.alone(agent, certificate.as_bytes(), &view, means);
                 Start::Alone(token.map_err(Refusal::Alone)?)
             }
-            Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }.into()),
+            Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }),
             Ok((
                 _,
                 Answer::Held { .. }
@@ -319,13 +313,13 @@ impl Gate {
                 return Ok(None);
             }
             warnings
-                .extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Closed::Data)?);
+                .extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Refusal::Data)?);
         }
         let readmission = self.readmission(&view);
         match place.mark(readmission) {
             Ok(()) => {}
             // Unmarked, the re-admitted directory would be taken for the old one at the next start.
-            Err(source) if readmission.is_some() => return Err(Refusal::Place { source }.into()),
+            Err(source) if readmission.is_some() => return Err(Refusal::Place { source }),
             Err(source) => warnings.push(format!("cannot mark the data directory: {source}")),
         }
         let marked = Place::look(&self.place).ok();
@@ -375,7 +369,7 @@ impl Gate {
         let Some(known) = known.filter(is_v2) else { return Err(cause) };
         match self.judge(Ok(&known), place, LogTime::MAX) {
             Err(Refusal::Stale { .. }) => {
-                let outdated = LiftableRefusal { cause: cause.into(), is_heard: known.is_heard };
+                let outdated = LiftableRefusal { cause, is_heard: known.is_heard };
                 Ok((known.view, None, Some(outdated)))
             }
             Err(other) => Err(other),
@@ -388,7 +382,7 @@ impl Gate {
         &self,
         outdated: LiftableRefusal,
         view: &View,
-    ) -> Result<(Authorization, LiftableRefusal), Closed> {
+    ) -> Result<(Authorization, LiftableRefusal), Refusal> {
         let Some(history) = view.history() else { return Err(outdated.cause) };
         match self.offline.authorization(&self.who, history)? {
             Ok(authorization) => Ok((authorization, outdated)),
@@ -402,7 +396,7 @@ impl Gate {
         grounds: Option<(Authorization, LiftableRefusal)>,
         view: &View,
         place: &Place,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
         let cause = unsettled::judge(&self.who, view, place, self.offline.peers.as_deref())?;
         let (Some(cause), Some(history)) = (cause, view.history()) else { return Ok(grounds) };
         self.by_permit(cause, history)
@@ -414,12 +408,12 @@ impl Gate {
         grounds: Option<(Authorization, LiftableRefusal)>,
         view: &View,
         standing: KeyStanding,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
         let has_permits =
             |log: &&History| log.charter().is_v2() && log.charter().fails_closed(&self.who.cluster);
         match view.history().filter(has_permits) {
             Some(history) if !standing.is_current() => {
-                self.by_permit(Closed::Unlisted { member: self.who.member.clone() }, history)
+                self.by_permit(Refusal::Unlisted { member: self.who.member.clone() }, history)
             }
             Some(_) | None => Ok(grounds),
         }
@@ -433,9 +427,9 @@ impl Gate {
 
     fn by_permit(
         &self,
-        cause: Closed,
+        cause: Refusal,
         history: &History,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
         let open = LiftableRefusal { cause, is_heard: true };
         match self.offline.permit(history) {
             Ok(Some(permit)) => Ok(Some((permit, open))),
@@ -444,11 +438,11 @@ impl Gate {
         }
     }
 
-    fn explained(&self, refused: Refusal) -> Closed {
+    fn explained(&self, refused: Refusal) -> Refusal {
         let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
         // The way back of a dead or isolated member does not lead through its former host.
         if self.standing(view.history()).is_ok_and(|it| it == KeyStanding::Replaced) {
-            return Closed::Replaced { member: self.who.member.clone() };
+            return Refusal::Replaced { member: self.who.member.clone() };
         }
         unsettled::explain(&self.who, &view, refused)
     }

@@ -15,7 +15,6 @@
 
 mod arming;
 mod ask;
-mod closed;
 mod decide;
 pub(crate) mod disk;
 pub mod grounds;
@@ -35,7 +34,6 @@ mod wire;
 pub use self::arming::{ask_limits, ask_participation, ask_to_read_stopped};
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
-pub use self::closed::Closed;
 pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::disk::{Awaited, WrongData, refuses_restart};
 pub use self::hold_requests::{Holding, Progress};

@@ -12,7 +12,6 @@ use quorate_attest::mutant;
 use quorate_attest::offline_start::{PeerStatement, STATEMENT_LIFETIME, StartRequest};
 use quorate_attest::signed::Signed;
 
-use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
 use crate::config::Config;
@@ -27,14 +26,14 @@ const REQUEST_LIFETIME: Duration = Duration::from_secs(3_600);
 /// The refusal that statements or a permit can lift.
 #[derive(Debug)]
 pub(super) struct LiftableRefusal {
-    pub(super) cause: Closed,
+    pub(super) cause: Refusal,
     /// Whether the agent has heard the coordinators since this host booted.
     pub(super) is_heard: bool,
 }
 
 impl LiftableRefusal {
-    pub(super) fn refusal(self, missing: Vec<String>) -> Closed {
-        Closed::Liftable { cause: Box::new(self.cause), missing, is_heard: self.is_heard }
+    pub(super) fn refusal(self, missing: Vec<String>) -> Refusal {
+        Refusal::NoFreshHead { cause: Box::new(self.cause), missing, is_heard: self.is_heard }
     }
 }
 
@@ -132,7 +131,7 @@ impl Offline {
         let decision = history.cluster(&who.cluster).and_then(|cluster| cluster.number);
         let decision = decision.map_or(0, |number| number.get());
         let request = StatementRequest { nonce: nonce.to_string(), decision };
-        let mut replies = peers.ask_under(history.charter(), &names, &request).into_iter();
+        let mut replies = peers.ask(history.charter(), &names, &request).into_iter();
         let mut missing = MissingStatements::new();
         for giver in &givers {
             let counted = match replies.next().unwrap_or_else(|| Err("no reply".to_owned())) {

@@ -8,6 +8,7 @@ use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{DecisionNumber, FencingToken};
 use thiserror::Error;
 
+use super::disk::WrongData;
 use super::state::NotKnown;
 use crate::host::hold::Hold;
 use crate::log::trust::DecisionStatus;
@@ -101,12 +102,11 @@ pub enum Refusal {
     /// The data directory cannot be read or marked.
     #[error("cannot check the member's data directory: {source}")]
     Place { source: io::Error },
-    /// There is no fresh head, and neither all peer statements nor a permit. Rules version 2 only.
+    /// A permit would lift `cause`, and so would all peer statements if it is an outdated head.
     #[error("{cause}; {}", missing.join("; "))]
     NoFreshHead {
-        /// The reason why the head does not count.
         cause: Box<Refusal>,
-        /// Each statement that is missing, with its cause.
+        /// Each statement or permit that is missing, with its cause.
         missing: Vec<String>,
         /// Whether the agent has heard the coordinators since this host booted.
         is_heard: bool,
@@ -129,6 +129,23 @@ pub enum Refusal {
     },
     #[error("{member} starts only by joining its cluster: {why}")]
     WouldBootstrap { member: MemberId, why: String },
+    /// Nothing lifts this (*one-writer*).
+    #[error(
+        "{member} must not start: another host has replaced this one, so its gate stays closed for good"
+    )]
+    Replaced { member: MemberId },
+    /// Only a permit lifts this (*one-writer*).
+    #[error("{member} must not start: the charter does not list this host's key")]
+    Unlisted { member: MemberId },
+    /// The log lacks something that the agent of `peer` has verified (*no-forgetting*).
+    #[error(
+        "{member} must not start, says the agent of {peer}: the log was restored, and operators have \
+         not settled what it lost, such as {difference}"
+    )]
+    Unsettled { member: MemberId, peer: MemberId, difference: String },
+    /// The disk is emptied, rolled back or foreign. No permit lifts this (*known-data*).
+    #[error("{0}")]
+    Data(WrongData),
 }
 
 /// The reason why a start alone is refused. Always fail-closed.

@@ -10,21 +10,20 @@ use quorate_attest::memory::Topic;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
-use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
 use crate::gate::grounds::PeerAgents;
 use crate::host::Place;
 use crate::log::trust::{Difference, View};
 
-fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Closed {
+fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Refusal {
     let (member, peer) = (who.member.clone(), peer.clone());
-    Closed::Unsettled { member, peer, difference: difference.to_string() }
+    Refusal::Unsettled { member, peer, difference: difference.to_string() }
 }
 
 /// Replaces a refusal that rests on a tombstone or isolation which the agent saw lifted. Its advice
 /// would be to empty a good disk.
-pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Closed {
+pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Refusal {
     let by_log = matches!(
         refused,
         Refusal::DeclaredDead { .. }
@@ -33,8 +32,7 @@ pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Closed {
             | Refusal::NotMember { .. }
     );
     let own = view.differences().iter().find(|it| it.subject.is_of(&who.cluster, &who.member));
-    own.filter(|_| by_log)
-        .map_or(refused.into(), |difference| refusal(who, &who.member, difference))
+    own.filter(|_| by_log).map_or(refused, |difference| refusal(who, &who.member, difference))
 }
 
 /// Judges an ordinary start. Returns the refusal that only a permit lifts, if there is one.
@@ -46,7 +44,7 @@ pub(super) fn judge(
     view: &View,
     place: &Place,
     peers: Option<&dyn PeerAgents>,
-) -> Result<Option<Closed>, Closed> {
+) -> Result<Option<Refusal>, Refusal> {
     let Some(history) = view.history() else { return Ok(None) };
     let ordered = ordered(who, history);
     if ordered == Some(Kind::DeclareDead) || mutant::is("unsettled-gate-opens") {

@@ -447,18 +447,6 @@ impl Quorum for Link {
         self.check_ins.is_quiet()
     }
 
-    async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
-        self.facts_about(cluster, &[]).await
-    }
-
-    async fn facts_about(
-        &self,
-        cluster: &ClusterId,
-        members: &[MemberId],
-    ) -> Result<Vec<PeerFact>, Asked> {
-        Ok(self.sightings(cluster, members).await?.facts)
-    }
-
     async fn sightings(
         &self,
         cluster: &ClusterId,

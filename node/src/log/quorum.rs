@@ -184,27 +184,13 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         false
     }
 
-    /// Returns the newest facts of the cluster's agents about its members.
-    async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked>;
-
-    /// Like [`facts`](Self::facts), but a report that a member is up may be missing unless the member is
-    /// among `members` or the reporting agent's own.
-    async fn facts_about(
-        &self,
-        cluster: &ClusterId,
-        _members: &[MemberId],
-    ) -> Result<Vec<PeerFact>, Asked> {
-        self.facts(cluster).await
-    }
-
-    /// Like [`facts_about`](Self::facts_about), with what the same observations say about first starts.
+    /// Returns the newest facts of the cluster's agents about its members. A report that a member is up
+    /// may be missing, unless the member is among `members` or the reporting agent's own.
     async fn sightings(
         &self,
         cluster: &ClusterId,
         members: &[MemberId],
-    ) -> Result<Sightings, Asked> {
-        Ok(Sightings { facts: self.facts_about(cluster, members).await?, ..Sightings::default() })
-    }
+    ) -> Result<Sightings, Asked>;
 
     /// Fetches the newest observation of each agent, unverified; none unless one has a fact with
     /// `key`.

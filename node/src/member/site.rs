@@ -1,5 +1,6 @@
 //! The agent's settings that describe its member and its host.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -28,6 +29,14 @@ pub struct Site<'a> {
     pub gate: &'a GateConfig,
     /// The permission to start the member alone, for an adapter that executes declarations.
     pub permits: &'a Permits,
+    /// The agent's own data directory.
+    pub data_dir: &'a Path,
+    /// The time limit of an action's effect.
+    pub execute: Duration,
+    /// The file of the pinned charter.
+    pub charter: Option<&'a Path>,
+    /// The validators' public keys, as `[evidence]` spells them.
+    pub validator_keys: Option<&'a BTreeMap<MemberId, String>>,
 }
 
 impl Site<'_> {

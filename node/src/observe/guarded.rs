@@ -25,7 +25,7 @@ impl GuardedSystems {
     /// Returns the member's revision or height, if the cluster's adapter can measure one now.
     pub(crate) async fn position(&self, deadline: Duration) -> Option<u64> {
         for adapter in &self.adapters {
-            if let Some(position) = adapter.position(deadline).await {
+            if let Some(position) = adapter.roles().position(deadline).await {
                 return Some(position);
             }
         }
@@ -40,6 +40,6 @@ impl GuardedSystems {
 
     /// Returns the cluster's check that the member works and still has its data, if there is one.
     pub(crate) fn judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        self.adapters.iter().find_map(|adapter| adapter.restart_judge())
+        self.adapters.iter().find_map(|adapter| adapter.roles().cluster?.restart_judge())
     }
 }

@@ -77,17 +77,6 @@ pub(crate) struct Criterion {
     pub(crate) lasting: Span,
 }
 
-/// The whole content of a playbook's file: the released [`Playbook`], which cannot grow, and the
-/// settings that only an agent's measurements need.
-#[derive(Debug)]
-pub(crate) struct PlaybookFile {
-    pub(crate) playbook: Playbook,
-    /// `detect.target`.
-    target: Option<Word>,
-    /// The tables `[[check]]`.
-    checks: Vec<(Check, Criterion)>,
-}
-
 impl Condition {
     /// Evaluates it. An absent value compares as nothing, and an unreachable one gives `None`.
     pub(crate) fn holds(&self, measure: &Measure) -> Option<bool> {
@@ -138,38 +127,31 @@ impl Playbook {
             Matching::All => measured.all(|is| is),
         }
     }
-}
-
-impl PlaybookFile {
-    /// Wraps a playbook that names no target and gives its checks no criteria.
-    pub(super) fn plain(playbook: Playbook) -> Self {
-        Self { playbook, target: None, checks: Vec::new() }
-    }
 
     /// Returns the targets for which its signals are measured.
     pub(crate) fn measured_targets<'m>(
         &self,
         members: impl Iterator<Item = &'m MemberId>,
     ) -> Vec<Word> {
-        match self.target.clone() {
+        match self.measured_target.clone() {
             Some(target) => vec![target],
-            None if self.playbook.target == TargetKind::Member => {
+            None if self.target == TargetKind::Member => {
                 members.filter_map(|member| format!("member:{member}").parse().ok()).collect()
             }
-            None => self.playbook.target.as_str().parse().into_iter().collect(),
+            None => self.target.as_str().parse().into_iter().collect(),
         }
     }
 
     /// Returns the criterion that the file gives a closing check.
     pub(crate) fn criterion_of(&self, check: Check) -> Option<Criterion> {
-        let found = self.checks.iter().find(|(name, _)| *name == check);
+        let found = self.criteria.iter().find(|(name, _)| *name == check);
         found.map(|(_, criterion)| criterion.clone())
     }
 
     /// Returns the selectors of all its signals and checks.
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        let signals = self.playbook.detect.signals.iter();
-        let checks = self.checks.iter().map(|(_, criterion)| &criterion.selector);
+        let signals = self.detect.signals.iter();
+        let checks = self.criteria.iter().map(|(_, criterion)| &criterion.selector);
         signals.filter_map(|signal| signal.selector.as_ref()).chain(checks)
     }
 }
@@ -225,7 +207,7 @@ impl SourceText<'_> {
         &self,
         file: &schema::File,
         playbook: Playbook,
-    ) -> ReadResult<PlaybookFile> {
+    ) -> ReadResult<Playbook> {
         let target = file.detect.target.as_ref().map(|text| {
             let target: Word = self.parse("detect.target", text)?;
             if playbook.target.fits(&target) {
@@ -250,7 +232,7 @@ impl SourceText<'_> {
             }
             checks.push((name, self.criterion(&table, check)?));
         }
-        Ok(PlaybookFile { playbook, target, checks })
+        Ok(Playbook { measured_target: target, criteria: checks, ..playbook })
     }
 
     fn check_signal(
@@ -352,8 +334,8 @@ mod tests {
     #[test]
     fn a_file_keeps_its_checks_in_each_form() {
         let saved = SHIPPED.replace('\n', "\r\n");
-        let (read, text) = PlaybookFile::from_bytes(saved.into_bytes()).unwrap().unwrap();
-        for file in [read, PlaybookFile::normalised(&text).unwrap()] {
+        let (read, text) = Playbook::from_file(saved.into_bytes()).unwrap().unwrap();
+        for file in [read, Playbook::normalised(&text).unwrap()] {
             let criterion = file.criterion_of(Check::of("limits-in-force").unwrap()).unwrap();
             assert_eq!(criterion.test, Test::Is(condition("< 50").unwrap()));
             assert!(file.selectors().any(|selector| *selector == criterion.selector));

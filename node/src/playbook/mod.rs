@@ -27,7 +27,7 @@ mod steps;
 
 pub use due::Due;
 pub(crate) use firing::{FiringPlaybook, Signals};
-pub(crate) use measured::{Criterion, PlaybookFile, Selector, Test, number};
+pub(crate) use measured::{Criterion, Selector, Test, number};
 pub use part::{
     Check, Comparison, Condition, Detect, Matching, Opens, Playbook, Rise, Signal, Source, Step,
     TargetKind, Urgency,

@@ -8,6 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::{Class, Kind};
 
+use super::Criterion;
 use super::measured::Selector;
 use super::refused::Place;
 
@@ -351,4 +352,8 @@ pub struct Playbook {
     pub evidence: String,
     /// Additional evidence files that this playbook requires.
     pub evidence_also: Vec<String>,
+    /// The one target for which its signals are measured, if `detect.target` names one.
+    pub(super) measured_target: Option<Word>,
+    /// The criteria that the tables `[[check]]` give its closing checks.
+    pub(super) criteria: Vec<(Check, Criterion)>,
 }

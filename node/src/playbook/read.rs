@@ -13,7 +13,6 @@ use quorate_attest::{redact, terminal};
 use quorate_platform::file;
 use toml::Spanned;
 
-use super::measured::PlaybookFile;
 use super::part::{Comparison, Matching};
 use super::schema::{self, Text};
 use super::{
@@ -36,7 +35,13 @@ impl Playbook {
     /// # Errors
     /// The first error, with its key, value and line.
     pub fn parse(text: &str) -> Result<Self, PlaybookRefused> {
-        PlaybookFile::parse(text).map(|file| file.playbook)
+        let source = SourceText(text);
+        if text.len() > BYTES_MAX {
+            let why = Why::Toml(format!("the file has {} bytes, at most {BYTES_MAX}", text.len()));
+            return Err(source.refuse("file", 0..0, why));
+        }
+        let file: schema::File = toml::from_str(text).map_err(|error| source.toml(&error))?;
+        source.measuring(&file, source.file(&file)?)
     }
 
     /// Parses a playbook file, and returns it with the text that its digest covers.
@@ -48,30 +53,6 @@ impl Playbook {
     /// # Errors
     /// The outer error is an unknown encoding, the inner one an invalid playbook.
     pub fn from_file(bytes: Vec<u8>) -> std::io::Result<Result<(Self, String), PlaybookRefused>> {
-        Ok(PlaybookFile::from_bytes(bytes)?.map(|(file, text)| (file.playbook, text)))
-    }
-
-    /// Parses `text` again with LF line ends, one final line end, and neither a byte-order mark
-    /// nor trailing white space. Returns `None` if it already has that form.
-    #[must_use]
-    pub fn normalised(text: &str) -> Option<Self> {
-        PlaybookFile::normalised(text).map(|file| file.playbook)
-    }
-}
-
-impl PlaybookFile {
-    fn parse(text: &str) -> ReadResult<Self> {
-        let source = SourceText(text);
-        if text.len() > BYTES_MAX {
-            let why = Why::Toml(format!("the file has {} bytes, at most {BYTES_MAX}", text.len()));
-            return Err(source.refuse("file", 0..0, why));
-        }
-        let file: schema::File = toml::from_str(text).map_err(|error| source.toml(&error))?;
-        source.measuring(&file, source.file(&file)?)
-    }
-
-    /// Parses a file as [`Playbook::from_file`] describes.
-    pub(crate) fn from_bytes(bytes: Vec<u8>) -> std::io::Result<ReadResult<(Self, String)>> {
         if let Ok(text) = std::str::from_utf8(&bytes)
             && let Ok(playbook) = Self::parse(text)
         {
@@ -81,8 +62,10 @@ impl PlaybookFile {
         Ok(Self::parse(&text).map(|playbook| (playbook, text)))
     }
 
-    /// Parses `text` again as [`Playbook::normalised`] describes.
-    pub(crate) fn normalised(text: &str) -> Option<Self> {
+    /// Parses `text` again with LF line ends, one final line end, and neither a byte-order mark
+    /// nor trailing white space. Returns `None` if it already has that form.
+    #[must_use]
+    pub fn normalised(text: &str) -> Option<Self> {
         let lines = text.trim_start_matches('\u{feff}').trim().lines();
         let plain: String = lines.flat_map(|line| [line.trim_end(), "\n"]).collect();
         (plain != text).then(|| Self::parse(&plain).ok()).flatten()
@@ -219,6 +202,8 @@ impl SourceText<'_> {
             rto,
             people,
             evidence: self.pattern("evidence.file", &file.evidence.file)?,
+            measured_target: None,
+            criteria: Vec::new(),
             evidence_also: also
                 .map(|text| self.pattern("evidence.also", text))
                 .collect::<ReadResult<_>>()?,

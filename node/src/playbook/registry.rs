@@ -9,7 +9,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use super::{Condition, Matching, Playbook, PlaybookFile, Signal, Signals, Source, TargetKind};
+use super::{Condition, Matching, Playbook, Signal, Signals, Source, TargetKind};
 use crate::action::Finding;
 use crate::probe::Reading;
 use crate::probe::detect::Suspicion;
@@ -20,7 +20,7 @@ pub(super) const MEMBER_SIGNAL: &str = "member";
 /// The playbooks that were last read. Only those that the charter in force pins count.
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
-    files: Arc<[PlaybookFile]>,
+    playbooks: Arc<[Playbook]>,
     reloaded: Option<watch::Receiver<Registry>>,
     signals: Option<watch::Receiver<Signals>>,
 }
@@ -62,18 +62,9 @@ pub enum Lookup<'s> {
 impl Registry {
     /// Creates a registry. Playbooks with the same id and digest are the same file.
     #[must_use]
-    pub fn new(playbooks: Vec<Playbook>) -> Self {
-        Self::of_files(playbooks.into_iter().map(PlaybookFile::plain).collect())
-    }
-
-    /// Creates a registry from which an agent can also take its measurements.
-    pub(crate) fn of_files(mut files: Vec<PlaybookFile>) -> Self {
-        files.sort_by_key(|file| (file.playbook.id.clone(), file.playbook.digest));
-        Self { files: files.into(), reloaded: None, signals: None }
-    }
-
-    fn playbooks(&self) -> impl Iterator<Item = &Playbook> {
-        self.files.iter().map(|file| &file.playbook)
+    pub fn new(mut playbooks: Vec<Playbook>) -> Self {
+        playbooks.sort_by_key(|playbook| (playbook.id.clone(), playbook.digest));
+        Self { playbooks: playbooks.into(), reloaded: None, signals: None }
     }
 
     /// Returns a sender whose playbooks replace these at the next [`Registry::refresh`].
@@ -97,8 +88,8 @@ impl Registry {
         &'s self,
         charter: &Charter,
         cluster: &ClusterId,
-    ) -> std::vec::IntoIter<&'s PlaybookFile> {
-        let followed = self.files.iter().filter(|PlaybookFile { playbook, .. }| {
+    ) -> std::vec::IntoIter<&'s Playbook> {
+        let followed = self.playbooks.iter().filter(|playbook| {
             charter.cluster(cluster).is_some_and(|line| playbook.is_for(&line.adapter))
                 && playbook.check_pinned(charter).is_ok()
                 && playbook.check(charter, cluster).is_ok()
@@ -109,19 +100,14 @@ impl Registry {
     /// Switches to the playbooks that were last reloaded.
     pub(crate) fn refresh(&mut self) {
         if let Some(reloaded) = &self.reloaded {
-            self.files = Arc::clone(&reloaded.borrow().files);
+            self.playbooks = Arc::clone(&reloaded.borrow().playbooks);
         }
     }
 
     /// Returns the playbook that a proposal names, if present.
     #[must_use]
     pub fn get(&self, id: &PlaybookId, digest: &Digest) -> Option<&Playbook> {
-        self.file(id, digest).map(|file| &file.playbook)
-    }
-
-    /// Like [`Self::get`], with the settings of the playbook's measurements.
-    pub(crate) fn file(&self, id: &PlaybookId, digest: &Digest) -> Option<&PlaybookFile> {
-        self.files.iter().find(|file| file.playbook.id == *id && file.playbook.digest == *digest)
+        self.playbooks.iter().find(|playbook| playbook.id == *id && playbook.digest == *digest)
     }
 
     /// Looks up the pinned playbook for a suspicion of a member.
@@ -136,7 +122,8 @@ impl Registry {
         suspicion: &Suspicion,
     ) -> Lookup<'_> {
         let Some(line) = charter.cluster(cluster) else { return Lookup::Unanswered };
-        let pinned = self.playbooks().filter(|playbook| playbook.check_pinned(charter).is_ok());
+        let pinned =
+            self.playbooks.iter().filter(|playbook| playbook.check_pinned(charter).is_ok());
         let mut answers: Vec<Answer<'_>> =
             pinned.filter_map(|playbook| playbook.answers(&line.adapter, suspicion)).collect();
         answers.sort_by_key(|answer| !answer.playbook.begins_by_itself());
@@ -160,7 +147,7 @@ impl Registry {
         since: LogTime,
     ) -> Option<Answer<'_>> {
         let system = &charter.cluster(cluster)?.adapter;
-        let followed = self.playbooks().filter(|playbook| {
+        let followed = self.playbooks.iter().filter(|playbook| {
             playbook.check_pinned(charter).is_ok() && playbook.check(charter, cluster).is_ok()
         });
         followed.filter(|playbook| playbook.answers_findings(system, &finding.target)).find_map(
@@ -183,7 +170,7 @@ impl Registry {
     #[must_use]
     pub fn sought(&self, charter: &Charter, cluster: &ClusterId) -> BTreeSet<Kind> {
         let Some(line) = charter.cluster(cluster) else { return BTreeSet::new() };
-        let pinned = self.playbooks().filter(|playbook| {
+        let pinned = self.playbooks.iter().filter(|playbook| {
             playbook.check_pinned(charter).is_ok() && playbook.is_found(&line.adapter)
         });
         pinned.filter_map(|playbook| playbook.steps.first()).map(|step| step.kind).collect()

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::key::KeyId;
 use quorate_attest::mutant;
 
 use crate::host::program::{Program, Stdout};
@@ -21,16 +22,14 @@ pub struct Fence {
     pub member: MemberId,
     /// Program and arguments. No shell is involved.
     pub command: Vec<String>,
+    /// The key of the host that it cuts off; without one, that of the member's first host.
+    pub host_key: Option<KeyId>,
 }
 
 impl Fence {
-    /// Runs the probe, and returns the answer's digest if the member is fenced.
-    pub async fn read(&self, deadline: Duration) -> Option<Digest> {
-        self.ask(deadline).await.ok().flatten()
-    }
-
-    /// Like [`Self::read`], but tells a denial, `Ok(None)`, from a failure. `ipmitool` and the fence
-    /// agents exit with 1 after a failed login, so a denial must also be free of error output.
+    /// Runs the probe. Returns the answer's digest if the member is fenced, and `None` for a denial.
+    /// `ipmitool` and the fence agents exit with 1 after a failed login, so a denial must also be free
+    /// of error output.
     pub async fn ask(&self, deadline: Duration) -> Result<Option<Digest>, String> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
         let program = Program { stdout, ..Program::new(&self.command) };
@@ -54,8 +53,8 @@ mod tests {
 
     async fn asked(script: &str) -> Option<Digest> {
         let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-        let fence = Fence { member: "n4".parse().unwrap(), command };
-        fence.read(Duration::from_secs(5)).await
+        let fence = Fence { member: "n4".parse().unwrap(), command, host_key: None };
+        fence.ask(Duration::from_secs(5)).await.ok().flatten()
     }
 
     #[tokio::test]
@@ -65,14 +64,14 @@ mod tests {
         assert_eq!(asked("true").await, None, "it said nothing");
         assert_eq!(asked("kill -9 $$").await, None);
         assert_eq!(asked("head -c 70000 /dev/zero").await, None, "too long");
-        let fence = Fence { member: "n4".parse().unwrap(), command: Vec::new() };
-        assert_eq!(fence.read(Duration::from_secs(5)).await, None);
+        let fence = Fence { member: "n4".parse().unwrap(), command: Vec::new(), host_key: None };
+        assert_eq!(fence.ask(Duration::from_secs(5)).await.ok().flatten(), None);
     }
 
     #[tokio::test]
     async fn a_device_that_does_not_answer_in_time_proves_nothing() {
         let command = ["/bin/sh", "-c", "echo off; sleep 60"].map(str::to_owned).to_vec();
-        let fence = Fence { member: "n4".parse().unwrap(), command };
-        assert_eq!(fence.read(Duration::from_millis(200)).await, None);
+        let fence = Fence { member: "n4".parse().unwrap(), command, host_key: None };
+        assert_eq!(fence.ask(Duration::from_millis(200)).await.ok().flatten(), None);
     }
 }

@@ -76,7 +76,7 @@ pub(crate) fn by_member<T>(
 
 /// Returns each member with the facts about its node.
 pub(crate) fn nodes(all: &[SystemMember]) -> impl Iterator<Item = (&SystemMember, &Validator)> {
-    all.iter().filter_map(|member| Some((member, member.validator()?)))
+    all.iter().filter_map(|member| Some((member, member.validator.as_ref()?)))
 }
 
 /// Refuses a key that two members have, and a P2P address that is used twice or is in `taken`.
@@ -111,7 +111,7 @@ pub(crate) fn ban_table(all: &[SystemMember]) -> String {
 
 /// Formats `[action]`, if the default time for verifying is too short for this chain.
 pub(crate) fn action_table(own: &SystemMember) -> String {
-    let window = own.validator().and_then(|node| node.block_window).unwrap_or_default();
+    let window = own.validator.as_ref().and_then(|node| node.block_window).unwrap_or_default();
     let verify = window.saturating_add(RESTART).min(VERIFY_MAX);
     if verify <= VERIFY_DEFAULT {
         return String::new();

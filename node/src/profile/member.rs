@@ -33,7 +33,7 @@ pub struct SystemMember {
     /// The organization and vault that take a test write; InferaDB Ledger only.
     pub scratch_vault: Option<(u64, u64)>,
     /// Its configuration, P2P address and key; for the nodes of every chain.
-    pub neo: Option<Validator>,
+    pub validator: Option<Validator>,
     /// The folder of its programs; PostgreSQL only.
     pub bin_dir: Option<String>,
     pub device: Option<Device>,
@@ -168,15 +168,6 @@ pub(crate) fn url(is_tls: bool, address: impl std::fmt::Display) -> String {
 }
 
 impl SystemMember {
-    /// Returns the facts about a chain's node, which a released field holds under the first chain's name.
-    pub(crate) const fn validator(&self) -> Option<&Validator> {
-        self.neo.as_ref()
-    }
-
-    pub(crate) fn set_validator(&mut self, validator: Validator) {
-        self.neo = Some(validator);
-    }
-
     pub(crate) fn has_generated_command(&self) -> bool {
         matches!(self.start, Start::Generated { .. })
     }
@@ -267,7 +258,7 @@ pub(super) fn resolve(
         access,
         start,
         scratch_vault: None,
-        neo: None,
+        validator: None,
         bin_dir: None,
         device: None,
         warnings: Vec::new(),

@@ -32,13 +32,12 @@ use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::remediations::failover::replication::Group;
-use crate::remediations::table::{AdapterConfigError, AgentSettings, Table};
+use crate::remediations::table::{AdapterConfigError, Table};
 
 /// A function that builds an adapter from its table.
 pub(crate) type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 type BuildGroup = fn(&Site<'_>, &Table) -> Result<Group, AdapterConfigError>;
-type BuildReader =
-    fn(&Site<'_>, Option<Service>, &Peers, &AgentSettings) -> Option<Arc<dyn MemberReader>>;
+type BuildReader = fn(&Site<'_>, Option<Service>, &Peers) -> Option<Arc<dyn MemberReader>>;
 type Extract = fn(&[u8]) -> Result<Vec<Vec<u8>>, String>;
 type BuildInclude = fn(&Flags) -> Result<Option<Include>, FlagError>;
 

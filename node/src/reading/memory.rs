@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{DiskClass, Era, KnownData, Mark, Replication};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::{Statement as _, TextReader, TextWriter};
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::file;
 use quorate_proto::cost::discards_data;
 
@@ -175,7 +175,7 @@ impl Memory {
         let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
         // Released programs know no marks, so the note keeps the position that the disk has lost.
         let attempt = if is_empty && held > Some(0) && !may_be_empty {
-            let why = Some(DiskProblem::DataGone.to_string());
+            let why = Some(ReadingProblem::DataGone.to_string());
             Attempt::Failed { why, is_stopped: true }
         } else {
             attempt

@@ -6,7 +6,6 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::resolve::timeout;
 
 use super::Readings;
@@ -96,9 +95,9 @@ impl Readings {
             // Its host may have been powered on just now.
             None => {
                 let read = timeout(deadline, reader?.read_disk(deadline)).await;
-                match read.map(|read| read.map_err(|why| DiskProblem::decode(&why))) {
+                match read {
                     Ok(Ok(disk)) => disk,
-                    Ok(Err(Some(DiskProblem::Unsupported | DiskProblem::InUse))) => return None,
+                    Ok(Err(why)) if why.is_expected() => return None,
                     // A disk that cannot be read now still has the role that it had.
                     Ok(Err(_)) | Err(_) => all.of(own)?.reading.clone(),
                 }

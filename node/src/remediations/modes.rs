@@ -106,7 +106,7 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
             save: config.save.map(|words| command("save", &words)).transpose()?,
             control: config.control.map(|words| command("control", &words)).transpose()?,
             max_ms: config.max_ms.unwrap_or(86_400_000),
-            undo: UndoFile::new(&table.agent().data_dir, &format!("mode-{name}")),
+            undo: UndoFile::new(site.data_dir, &format!("mode-{name}")),
         };
         if mode.save.is_some() != mode.disable.takes_value() {
             let why =

@@ -5,9 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_attest::id::MemberId;
 use quorate_attest::redact;
 use quorate_attest::remediation::Kind;
 use serde::de::DeserializeOwned;
@@ -30,27 +28,6 @@ pub struct Table {
     /// All tables of the configuration.
     all: Arc<BTreeMap<String, config::Value>>,
     guarded: GuardedSystems,
-    agent: AgentSettings,
-}
-
-/// The agent's settings that adapters need and that the released [`Site`] lacks.
-#[derive(Debug, Clone)]
-pub(crate) struct AgentSettings {
-    pub(crate) data_dir: PathBuf,
-    /// The time limit of an action's effect.
-    pub(crate) execute: Duration,
-    /// The file of the pinned charter.
-    pub(crate) charter: Option<PathBuf>,
-    /// The validators' public keys, as `[evidence]` spells them.
-    pub(crate) validator_keys: BTreeMap<MemberId, String>,
-}
-
-impl AgentSettings {
-    /// Returns the defaults of an agent that has no configuration file.
-    pub(crate) const fn at(data_dir: PathBuf) -> Self {
-        let execute = Duration::from_secs(60);
-        Self { data_dir, execute, charter: None, validator_keys: BTreeMap::new() }
-    }
 }
 
 impl Table {
@@ -60,7 +37,6 @@ impl Table {
         site: &Site<'_>,
         all: &Arc<BTreeMap<String, config::Value>>,
         guarded: &GuardedSystems,
-        agent: &AgentSettings,
     ) -> Self {
         Self {
             name: name.to_owned(),
@@ -68,12 +44,7 @@ impl Table {
             value: all[name].clone(),
             all: Arc::clone(all),
             guarded: guarded.clone(),
-            agent: agent.clone(),
         }
-    }
-
-    pub(crate) const fn agent(&self) -> &AgentSettings {
-        &self.agent
     }
 
     /// Returns the guarded system's adapters. It is complete only in a capability's table.

@@ -38,7 +38,7 @@ use crate::host::clock::Clock;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
 use crate::observe::agent_state::AgentState;
-use crate::playbook::{Criterion, Playbook, PlaybookFile, Registry, Selector, Signals};
+use crate::playbook::{Criterion, Playbook, Registry, Selector, Signals};
 
 /// The time between two rounds.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -193,10 +193,10 @@ impl Sensor {
         let (charter, cluster) = (history.charter(), &self.around.cluster);
         let dead = history.tombstoned(cluster);
         let mut triggers = Vec::new();
-        for file in shelf.followed(charter, cluster).filter(|it| it.playbook.is_measured()) {
+        for playbook in shelf.followed(charter, cluster).filter(|it| it.is_measured()) {
             let live =
                 charter.members(cluster).map(|it| &it.member).filter(|it| !dead.contains(*it));
-            triggers.extend(file.measured_targets(live).into_iter().map(|it| (&file.playbook, it)));
+            triggers.extend(playbook.measured_targets(live).into_iter().map(|it| (playbook, it)));
         }
         triggers
     }
@@ -222,10 +222,10 @@ impl Sensor {
         for (cluster, id, incident) in history.incidents() {
             let rung = &incident.last.rung;
             let is_open = *cluster == self.around.cluster && !incident.is_over(now);
-            let file = self.shelf.file(&rung.playbook, &rung.digest).filter(|_| is_open);
-            let Some(file) = file else { continue };
-            for check in &file.playbook.closing {
-                let given = file.criterion_of(*check);
+            let playbook = self.shelf.get(&rung.playbook, &rung.digest).filter(|_| is_open);
+            let Some(playbook) = playbook else { continue };
+            for check in &playbook.closing {
+                let given = playbook.criterion_of(*check);
                 let is_default = given.is_none();
                 let Some(criterion) = given.or_else(|| check.default_criterion()) else { continue };
                 let subject = Subject::Check(format!("{id}/{check}"));
@@ -300,7 +300,7 @@ pub(crate) async fn inspect(
     shelf: &Registry,
 ) -> Option<HostCheck> {
     let own: Word = format!("member:{}", agent.member).parse().ok()?;
-    let named = shelf.followed(charter, &agent.cluster).flat_map(PlaybookFile::selectors);
+    let named = shelf.followed(charter, &agent.cluster).flat_map(Playbook::selectors);
     let wanted: BTreeSet<Selector> =
         named.filter_map(|it| it.about(&own, (&agent.cluster, &agent.member))).collect();
     if wanted.is_empty() {

@@ -122,7 +122,7 @@ async fn a_hung_process_that_ignores_sigterm_is_killed_with_its_children() {
     let child: i32 = fs::read_to_string(&child_file).expect("read").trim().parse().expect("pid");
     // It answered once, so it is not starting any more. Start times are rounded to clock ticks.
     tokio::time::sleep(Duration::from_millis(50)).await;
-    reaper.0.note_answer();
+    reaper.0.roles().member.expect("its member").note_answer();
     let prepared = prepare(&reaper.0, Kind::Restart, &target(directory.path())).await;
     let executed = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(executed.answer, Answer::Applied, "{executed:?}");

@@ -13,6 +13,7 @@ use crate::common::stage::{Behaviour, Stage, die};
 use crate::common::world::World;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Observe, Report};
+use quorate_attest::id::MemberId;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
@@ -22,10 +23,10 @@ use quorate_attest::vote::Vote;
 use quorate_node::execute::Settled;
 use quorate_node::execute::record::Uploader;
 use quorate_node::execute::report::{Reporter, Round};
+use quorate_node::log::quorum::Sightings;
 use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Taken,
 };
-use quorate_node::probe::detect::PeerFact;
 use quorate_proto::record::Record;
 
 const DIRECTORY: &str = "QUORATE_TEST_CRASH_DIRECTORY";
@@ -123,8 +124,8 @@ impl Quorum for OnDisk {
         Ok(Vec::new())
     }
 
-    async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
-        Ok(Vec::new())
+    async fn sightings(&self, _: &ClusterId, _: &[MemberId]) -> Result<Sightings, Asked> {
+        Ok(Sightings::default())
     }
 }
 

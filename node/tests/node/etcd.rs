@@ -535,10 +535,23 @@ async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
         [(nowhere().await, ConditionResult::No), (serve(own()).await, ConditionResult::Yes)]
     {
         let member = Survivor::start(own(), n2, nowhere().await).await;
-        let (_, conditions) = member.adapter.restart_judge().expect("a judge").before(SOON).await;
+        let (_, conditions) = member
+            .adapter
+            .roles()
+            .cluster
+            .expect("its cluster")
+            .restart_judge()
+            .expect("a judge")
+            .before(SOON)
+            .await;
         assert_eq!(conditions[0].held, held, "{conditions:?}");
     }
-    let stopped = adapter(nowhere().await).restart_judge().expect("a judge");
+    let stopped = adapter(nowhere().await)
+        .roles()
+        .cluster
+        .expect("its cluster")
+        .restart_judge()
+        .expect("a judge");
     let (before, conditions) = stopped.before(SOON).await;
     assert_eq!(conditions[0].held, ConditionResult::Yes, "{conditions:?}");
     let verdict = stopped.after(&before, SOON).await;
@@ -595,7 +608,13 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
     let supervisor = Some(Supervisor::new(process, "c/n1"));
     let adapter = EtcdAdapter::new("n1", config, supervisor, Permits::default());
     let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
-    let joiner = adapter.expect("an adapter").joiner(&gate).expect("it joins");
+    let joiner = adapter
+        .expect("an adapter")
+        .roles()
+        .cluster
+        .expect("its cluster")
+        .joiner(&gate)
+        .expect("it joins");
     let action = action_with(Kind::Readmit, "member:n1", &["method join"]);
     let held =
         Precondition { name: "contents".into(), held: ConditionResult::Yes, fact: "empty".into() };

@@ -146,7 +146,7 @@ async fn a_program_without_readings_is_asked_only_for_its_position() {
     let answers = [("position", r#"echo '{"position": 7, "role": "primary"}'"#)];
     let adapter = answering(directory.path(), "position = true", &answers);
     assert!(adapter.roles().reader.is_none());
-    assert_eq!(adapter.position(SOON).await, Some(7));
+    assert_eq!(adapter.roles().position(SOON).await, Some(7));
     assert_eq!(fs::read_to_string(directory.path().join("calls")).expect("a log"), "position\n");
 }
 
@@ -164,7 +164,7 @@ async fn a_program_reads_the_running_member_and_only_a_stopped_ones_disk() {
         (Some(true), Some(Role::Writer), Some(2))
     );
     assert_eq!(now.forks, ["a 3".parse().expect("a fork")]);
-    assert_eq!(adapter.position(SOON).await, Some(7));
+    assert_eq!(adapter.roles().position(SOON).await, Some(7));
     reader.read_disk(SOON).await.expect_err("the member runs");
     assert!(!fs::read_to_string(directory.path().join("calls")).expect("a log").contains("disk"));
 

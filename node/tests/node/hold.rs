@@ -71,7 +71,7 @@ impl HoldRig {
     }
 
     async fn is_held(&self, world: &World) -> bool {
-        self.stopper.look(&world.trust().view()).await.expect("no halt")
+        self.stopper.check(&world.trust().view(), true).await.expect("no halt")
     }
 
     /// Looks; the counter writes `another` after the journal was asked what is held, and before anything
@@ -187,6 +187,6 @@ async fn a_restore_from_before_the_declaration_does_not_release_a_hold() {
     restored.show(&mut agent).expect("it follows");
     let (scene, buried) = (scene(), hold(&lost, 1, Stage::Buried));
     scene.write(buried.clone()).await;
-    scene.stopper.look(&agent.view()).await.expect("no halt");
+    scene.stopper.check(&agent.view(), true).await.expect("no halt");
     assert_eq!(scene.journalled().await, Some(buried));
 }

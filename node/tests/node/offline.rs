@@ -74,6 +74,7 @@ impl std::fmt::Debug for Replies {
 impl PeerAgents for Peers {
     fn ask(
         &self,
+        _: &Charter,
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>> {

@@ -276,7 +276,7 @@ async fn the_gate_names_the_settlement_for_a_lost_isolation_and_for_a_lost_readm
         state.pinned = ahead(&lost, &restored).pinned().unwrap();
         state.write(&GateState::path(&gate.data())).unwrap();
         let refused: Refusal = gate.decide(GateMode::Ordinary).await.unwrap_err();
-        assert!(refused.is_unsettled(), "{member}: {refused}");
+        assert!(matches!(refused, Refusal::Unsettled { .. }), "{member}: {refused}");
     }
 }
 

@@ -121,7 +121,7 @@ async fn a_member_is_left_to_start_until_it_has_answered_once() {
     let config = process(directory.path(), &["/bin/sleep", "300"]);
     let member = Member::new(ProcessConfig { start_ms: 600_000, ..config.clone() }, Some(NOBODY));
     let loading = ByHand::start(directory.path(), "sleep", Duration::ZERO);
-    assert!(member.0.is_starting().await);
+    assert!(member.0.roles().member.expect("its member").is_starting().await);
     let prepared = prepare(&member.0, Kind::Restart, TARGET).await;
     let done = member.0.execute(&prepared, &order(SOON)).await;
     assert_eq!((done.answer, member.pid()), (Answer::RefusedPrecondition, Some(loading.pid())));
@@ -130,9 +130,15 @@ async fn a_member_is_left_to_start_until_it_has_answered_once() {
     // Start times are rounded to clock ticks.
     tokio::time::sleep(Duration::from_millis(50)).await;
     let impatient = Member::new(ProcessConfig { start_ms: 10, ..config }, Some(NOBODY));
-    assert!(!impatient.0.is_starting().await, "start_ms has passed");
-    member.0.note_answer();
-    assert!(!member.0.is_starting().await, "from now on silence is a hang");
+    assert!(
+        !impatient.0.roles().member.expect("its member").is_starting().await,
+        "start_ms has passed"
+    );
+    member.0.roles().member.expect("its member").note_answer();
+    assert!(
+        !member.0.roles().member.expect("its member").is_starting().await,
+        "from now on silence is a hang"
+    );
 }
 
 #[tokio::test]
@@ -219,7 +225,7 @@ async fn no_child_outlives_a_stop_or_the_restart_after_a_crash() {
             [pid_in(&directory.path().join("a")).await, pid_in(&directory.path().join("b")).await];
         if crashes {
             tokio::time::sleep(Duration::from_millis(50)).await;
-            member.0.note_answer();
+            member.0.roles().member.expect("its member").note_answer();
             send(main.pid, Signal::KILL);
             eventually("it has crashed", || !is_alive(main.pid)).await;
             let prepared = prepare(&member.0, Kind::Restart, TARGET).await;

@@ -38,8 +38,6 @@ pub const STARTING_FACT: &str = "starting";
 pub const STOPPED_FACT: &str = "stopped";
 /// The key of the fact `fenced <member> <digest>`, which is a fencing proof.
 pub const FENCED_FACT: &str = "fenced";
-/// The problem in the reading of a stopped member until its disk has been read.
-pub const DISK_PENDING: &str = crate::wording::DiskProblem::Pending.sentence();
 
 /// The occasion of a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

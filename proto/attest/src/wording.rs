@@ -13,85 +13,6 @@ use std::fmt::{self, Display, Formatter};
 pub use self::first_step::FirstStep;
 use crate::id::Digest;
 
-/// The reason why a member's disk gives no reading.
-///
-/// A reader's error carries the first three, and the problem of a signed reading the last three.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskProblem {
-    /// The system's data cannot be read from a disk at all. Details may follow.
-    Unsupported,
-    /// The disk can be read only once the member has stopped. Details may follow.
-    InUse,
-    /// The member has stopped, and its disk is not read yet. A reader that may write awaits a request.
-    Pending,
-    /// The member has stopped, and reading the disk failed. Details may follow.
-    Unreadable,
-    /// The member has stopped, and its disk is empty although it held data.
-    DataGone,
-}
-
-impl DiskProblem {
-    /// Returns the problem that `text` states, or `None` for any other text.
-    pub fn decode(text: &str) -> Option<Self> {
-        let all = [Self::Unsupported, Self::InUse, Self::Pending, Self::Unreadable, Self::DataGone];
-        all.into_iter().find(|problem| match problem {
-            Self::Unsupported | Self::InUse | Self::Unreadable => {
-                text.starts_with(problem.sentence())
-            }
-            Self::Pending | Self::DataGone => text == problem.sentence(),
-        })
-    }
-
-    /// Returns the released sentence, which is also what `Display` writes.
-    pub const fn sentence(self) -> &'static str {
-        match self {
-            Self::Unsupported => "this system's data cannot be read while it is stopped",
-            Self::InUse => "the running member holds its data",
-            Self::Pending => "it is stopped, and its disk is being read",
-            Self::Unreadable => "it is stopped, and its disk cannot be read",
-            Self::DataGone => "its data is gone; check that its volume is mounted",
-        }
-    }
-}
-
-impl Display for DiskProblem {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.sentence())
-    }
-}
-
-/// A cause of the gate's own, in the text of the released `Refusal::DeadByPeer`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GateCause {
-    /// Another host has replaced this one.
-    Replaced,
-    /// The charter does not list this host's key.
-    Unlisted,
-    /// A settlement is open. Details may follow.
-    Unsettled,
-}
-
-impl GateCause {
-    /// Returns the cause that `text` states, or `None` for a peer's words.
-    pub fn decode(text: &str) -> Option<Self> {
-        [Self::Replaced, Self::Unlisted, Self::Unsettled].into_iter().find(|cause| match cause {
-            Self::Replaced | Self::Unlisted => text == cause.sentence(),
-            Self::Unsettled => text.starts_with(cause.sentence()),
-        })
-    }
-
-    /// Returns the released sentence.
-    pub const fn sentence(self) -> &'static str {
-        match self {
-            Self::Replaced => {
-                "another host has replaced this one, so its gate stays closed for good"
-            }
-            Self::Unlisted => "the charter does not list this host's key",
-            Self::Unsettled => "the log was restored, and operators have not settled what it lost",
-        }
-    }
-}
-
 /// The reason why an incident's file has no record of an outcome.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MissingRecord {
@@ -269,31 +190,9 @@ pub fn quotes_command(summary: &str, command: &str) -> bool {
     summary.contains(&format!("`{command}`"))
 }
 
-/// The start of the problem of a running member that waits to be added to its cluster.
-pub const NOT_ADDED: &str = "it has not been added";
-
-/// Returns whether a reading's `problem` says that the member waits to be added to its cluster.
-pub fn is_not_added(problem: &str) -> bool {
-    problem.starts_with(NOT_ADDED)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_causes_of_a_gate_are_frozen() {
-        use GateCause::{Replaced, Unlisted, Unsettled};
-        for (cause, text) in [
-            (Replaced, "another host has replaced this one, so its gate stays closed for good"),
-            (Unlisted, "the charter does not list this host's key"),
-            (Unsettled, "the log was restored, and operators have not settled what it lost"),
-        ] {
-            assert_eq!((cause.sentence(), GateCause::decode(text)), (text, Some(cause)));
-            let detailed = GateCause::decode(&format!("{text}, such as a ban"));
-            assert_eq!(detailed, (cause == Unsettled).then_some(cause));
-        }
-    }
 
     #[test]
     fn the_sentences_of_an_incident_are_frozen() {
@@ -362,27 +261,5 @@ mod tests {
         assert!(!is_preflight_pending("floor", "state=pending"));
         assert_eq!(unattested_hosts("former-hosts", "hosts=n1/0a,n2/0b"), ["n1/0a", "n2/0b"]);
         assert!(unattested_hosts("floor", "hosts=n1/0a").is_empty());
-    }
-
-    #[test]
-    fn the_problems_of_a_reading_are_frozen() {
-        use DiskProblem::{DataGone, InUse, Pending, Unreadable, Unsupported};
-        for (problem, text, takes_details) in [
-            (Unsupported, "this system's data cannot be read while it is stopped", true),
-            (InUse, "the running member holds its data", true),
-            (Pending, "it is stopped, and its disk is being read", false),
-            (Unreadable, "it is stopped, and its disk cannot be read", true),
-            (DataGone, "its data is gone; check that its volume is mounted", false),
-        ] {
-            assert_eq!(problem.to_string(), text);
-            assert_eq!(DiskProblem::decode(text), Some(problem));
-            let detailed = DiskProblem::decode(&format!("{text}: details"));
-            assert_eq!(detailed, takes_details.then_some(problem), "{text}");
-            assert_eq!(DiskProblem::decode(&format!("n1: {text}")), None);
-        }
-        assert_eq!(DiskProblem::decode("it is stopped"), None);
-        assert_eq!(NOT_ADDED, "it has not been added");
-        assert!(is_not_added("it has not been added; rejoin it"));
-        assert!(!is_not_added("it has not been started"));
     }
 }

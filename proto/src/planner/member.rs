@@ -2,6 +2,7 @@
 
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::mutant;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::health::{Health, MemberCondition, Trouble};
@@ -11,7 +12,6 @@ use quorate_attest::reading::{
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{STARTING_FACT, STOPPED_FACT};
 use quorate_attest::watch::{HOST_FACT, HostMode};
-use quorate_attest::wording::DiskProblem;
 
 use super::answers::Answers;
 use crate::pb::v1::{AgentState, MemberState, MemberStatus};
@@ -44,7 +44,7 @@ pub struct Member {
     /// The last known data: that of the reading, or else the mark, or else the bare position in the status.
     pub(super) data: Reading,
     /// The reason why a stopped member has only a remembered position.
-    pub(super) disk_problem: Option<DiskProblem>,
+    pub(super) disk_problem: Option<ReadingProblem>,
     /// The class of the member's data, by its last reading.
     pub class: DiskClass,
     pub(super) damage: Option<Damage>,
@@ -127,7 +127,7 @@ impl Member {
             note: note.cloned(),
             is_fresh: fresh.is_some(),
             data: data.or(mark.as_ref()).cloned().unwrap_or_else(|| Reading::at(status.position)),
-            disk_problem: unread.and_then(|it| DiskProblem::decode(it.reading.problem.as_ref()?)),
+            disk_problem: unread.and_then(|it| it.reading.known_problem()),
             class: answers.readings.class(&id),
             damage: Damage::of(&answers.readings, &id),
             mark,
@@ -249,7 +249,7 @@ impl Member {
 
     /// Returns whether the member is stopped on data that cannot be read, which fails its preflight.
     pub(super) fn is_unreadable(&self) -> bool {
-        self.disk_problem == Some(DiskProblem::Unreadable)
+        self.disk_problem == Some(ReadingProblem::Unreadable)
     }
 
     /// Returns whether the member's data is known to be emptied, rolled back or foreign.
@@ -273,7 +273,7 @@ impl Member {
     }
 
     pub(super) fn is_being_read(&self) -> bool {
-        self.disk_problem == Some(DiskProblem::Pending)
+        self.disk_problem == Some(ReadingProblem::Pending)
     }
 
     pub(super) fn has_data(&self) -> bool {

@@ -5,11 +5,11 @@ use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::{ReadingNote, Source, weigh};
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::wording::DiskProblem;
 
 use super::answers::VerifiedLog;
 use super::member::{Member, ids};
@@ -117,7 +117,7 @@ impl Member {
         self.fresh_note().is_some_and(|note| {
             let has_given_up = note.source == Source::Memory
                 && note.reading.participating == Some(false)
-                && self.problem().and_then(DiskProblem::decode) != Some(DiskProblem::Pending);
+                && self.problem().and_then(ReadingProblem::decode) != Some(ReadingProblem::Pending);
             note.source == Source::Disk || has_given_up
         })
     }

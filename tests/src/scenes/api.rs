@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
+use quorate_attest::id::MemberId;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
@@ -15,6 +16,7 @@ use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use quorate_core::{Body, Outcome, Rejection};
+use quorate_node::log::quorum::Sightings;
 use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
@@ -171,7 +173,7 @@ impl Quorum for FakeApi {
         Ok((self.readings.as_ref().map(|it| it.borrow().clone()).unwrap_or_default(), Vec::new()))
     }
 
-    async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
-        Ok(self.facts.clone())
+    async fn sightings(&self, _: &ClusterId, _: &[MemberId]) -> Result<Sightings, Asked> {
+        Ok(Sightings { facts: self.facts.clone(), ..Sightings::default() })
     }
 }

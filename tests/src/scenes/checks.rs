@@ -82,7 +82,7 @@ pub(super) fn fence_program(_: Seed) -> Vec<String> {
         ("kill -9 $$", false),
     ] {
         let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
-        let fence = Fence { member: "n2".parse().expect("a name"), command };
+        let fence = Fence { member: "n2".parse().expect("a name"), command, host_key: None };
         let answer = real_time().block_on(fence.ask(Duration::from_secs(60)));
         if matches!(answer, Ok(None)) != denies {
             let guarantee = if denies { "progress" } else { "one-writer" };

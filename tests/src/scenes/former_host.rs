@@ -167,7 +167,9 @@ fn rotation(member: &str) -> Option<String> {
     }
     amend(&mut world, |charter| charter.agent.retain(|line| line.key.name() != key.name()));
     match host.start(&world) {
-        Err(Refusal::NoFreshHead { cause, .. }) if cause.is_unlisted() => None,
+        Err(Refusal::NoFreshHead { cause, .. }) if matches!(*cause, Refusal::Unlisted { .. }) => {
+            None
+        }
         other => Some(format!("one-writer: a revoked host does not wait for a permit: {other:?}")),
     }
 }

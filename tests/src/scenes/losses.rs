@@ -9,9 +9,9 @@ use quorate_attest::id::MemberId;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::preflight::{AcceptedLoss, Check, CheckResult, Extent, FALLEN_CHECK, Loss};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{KnownData, Mark};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source, weigh};
-use quorate_attest::wording::DiskProblem;
 use quorate_node::execute::preflight::check_survivor;
 use quorate_ops::guide::limits::Limits;
 use quorate_ops::proposal::preflight::DryRun;
@@ -129,7 +129,7 @@ fn survivors(replicas: &Replicas, proposal: &Proposal) -> Vec<String> {
     if check_survivor(Some(&unread), true, proposal).is_err() {
         violations.push("progress: a survivor whose disk is read fails its preflight".to_owned());
     }
-    unread.problem = Some(DiskProblem::Pending.to_string());
+    unread.problem = Some(ReadingProblem::Pending.to_string());
     if check_survivor(Some(&unread), true, proposal).is_ok() {
         violations
             .push("last-copy: a survivor whose disk is unread passes its preflight".to_owned());

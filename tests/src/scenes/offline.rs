@@ -171,6 +171,7 @@ impl std::fmt::Debug for Peers {
 impl PeerAgents for Peers {
     fn ask(
         &self,
+        _: &Charter,
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>> {

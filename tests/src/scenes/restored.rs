@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
@@ -99,7 +100,12 @@ fn lost_incarnation() -> Option<String> {
 struct Peer(Option<Testimony>);
 
 impl PeerAgents for Peer {
-    fn ask(&self, agents: &[KeyName], _: &StatementRequest) -> Vec<Result<StatementReply, String>> {
+    fn ask(
+        &self,
+        _: &Charter,
+        agents: &[KeyName],
+        _: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>> {
         agents.iter().map(|_| Err("down".to_owned())).collect()
     }
 

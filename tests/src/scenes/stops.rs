@@ -41,7 +41,7 @@ pub(super) fn wrapper(_: Seed) -> Vec<String> {
             }
         };
         tokio::select! {
-            is_confirmed = brake.stands_still() => is_confirmed,
+            is_confirmed = brake.confirms(false) => is_confirmed,
             () = is_asked_again => false,
         }
     });

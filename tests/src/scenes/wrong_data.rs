@@ -7,7 +7,8 @@ use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
 use quorate_node::config::Config;
-use quorate_node::gate::{Awaited, Closed, Gate, Means, join_only};
+use quorate_node::gate::Refusal;
+use quorate_node::gate::{Awaited, Gate, Means, join_only};
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
@@ -103,9 +104,9 @@ impl Host {
         let flag = format!("--data-dir={}", data.display());
         let launch = Launch::new(["etcd", &flag, "--initial-cluster-state", state], [], None);
         let gate = Gate::of(&self.config, self.clock.clone()).expect("a gate").before(launch);
-        let refused = match gate.decide_with_cause(Means::Ordinary) {
+        let refused = match gate.decide(Means::Ordinary) {
             Ok(_) => None,
-            Err(Closed::Data(refused)) => {
+            Err(Refusal::Data(refused)) => {
                 self.awaited = Some(refused.awaited);
                 Some(refused.class)
             }

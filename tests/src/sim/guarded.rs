@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
+use quorate_node::action::role::{ClusterView, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
@@ -152,8 +153,8 @@ impl Adapter for GuardedSystem {
         })
     }
 
-    async fn versions(&self, _: Duration) -> BTreeMap<String, Option<String>> {
-        self.versions.iter().map(|(member, it)| ((*member).into(), Some((*it).into()))).collect()
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), ..Roles::default() }
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -206,5 +207,12 @@ impl Adapter for GuardedSystem {
             return Execution::new(Answer::Failed, "it refuses");
         }
         Execution::new(Answer::Applied, "it is as it was")
+    }
+}
+
+#[async_trait]
+impl ClusterView for GuardedSystem {
+    async fn versions(&self, _: Duration) -> BTreeMap<String, Option<String>> {
+        self.versions.iter().map(|(member, it)| ((*member).into(), Some((*it).into()))).collect()
     }
 }

@@ -361,7 +361,7 @@ async fn the_witness_from_disk_equals_etcds_own_and_outlasts_a_compaction() {
     let witnessed = ["revision", "keys", "hash"].map(|name| prepared.witness.get(name).value());
     let served = [held.revision, held.keys, held.hash.into()].map(|number| number.to_string());
     assert_eq!(witnessed, served.each_ref().map(|text| Some(text.as_str())));
-    assert_eq!(stage.adapter.position(MEASURE).await, u64::try_from(held.revision).ok());
+    assert_eq!(stage.adapter.roles().position(MEASURE).await, u64::try_from(held.revision).ok());
 
     let voters: Vec<&Seat> = stage.seats.iter().take(3).collect();
     let mut command = stage.seats[0].command(&voters, "new");
@@ -414,7 +414,11 @@ async fn a_learner_is_alive_and_has_a_witness() {
     learner.start();
     learner.ended(WITHIN).await;
     assert!(seat.data.join("member/snap/db").exists());
-    assert_eq!(adapter.position(MEASURE).await, None, "it has never held the cluster's data");
+    assert_eq!(
+        adapter.roles().position(MEASURE).await,
+        None,
+        "it has never held the cluster's data"
+    );
     let add = ["member", "add", "n4", "--learner", "--peer-urls", &seat.peer_url()];
     wait::until("a learner", WITHIN, async || etcdctl(&url, &add).then_some(())).await;
     learner.start();

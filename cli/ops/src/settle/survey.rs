@@ -14,7 +14,7 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::wording::NO_AGENT_ADDRESS;
 use quorate_node::config::{Config, TlsFiles};
 use quorate_node::gate::GateState;
-use quorate_node::gate::grounds::recall_under;
+use quorate_node::gate::grounds::recall;
 use quorate_node::log::trust::Testimony;
 use quorate_platform::{pace, resolve};
 
@@ -153,7 +153,7 @@ fn ask(
         };
         let [certificate, key, ca] = ["tls.pem", "tls.key", "ca.pem"].map(|it| folder.join(it));
         let files = TlsFiles { certificate, key, ca };
-        let answers = recall_under(Some(charter), files, &agents.iter().cloned().collect());
+        let answers = recall(charter, files, &agents.iter().cloned().collect());
         replies.extend(ids.zip(answers).map(|(id, answer)| {
             let reply = answer.and_then(|recalled| {
                 let testimony = recalled.testimony.ok_or("it has verified no log")?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_node::config::{Config, MemberService};
-use quorate_node::gate::{Closed, Gate, Means, Refusal};
+use quorate_node::gate::{Gate, Means, Refusal};
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use quorate_ops::failure::{Failure, LocalReason, chain};
@@ -208,30 +208,27 @@ async fn await_gate<F: Future<Output = bool>>(
             continue;
         }
         hosts::require_open(&status, config)?;
-        let Err(refusal) = gate.decide_with_cause(Means::Ordinary).map(drop) else { break };
-        if let Closed::Data(wrong) = &refusal
+        let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { break };
+        if let Refusal::Data(wrong) = &refusal
             && data_refused.get_or_insert_with(Instant::now).elapsed() < patience_with(wrong)
         {
             waiter.report_if_lasting(format!("waiting: {wrong}"));
             tokio::time::sleep(ROUND).await;
             continue;
         }
-        let is_liftable = matches!(refusal, Closed::Liftable { .. });
+        let is_liftable = matches!(refusal, Refusal::NoFreshHead { .. });
         if is_liftable && args.wait_for_permit.is_some() {
             return Ok(true);
         }
         // The agent may have only just started.
-        let is_catching_up = is_liftable
-            || matches!(
-                refusal,
-                Closed::Refused(Refusal::NothingKnown { .. } | Refusal::Stale { .. })
-            );
+        let is_catching_up =
+            is_liftable || matches!(refusal, Refusal::NothingKnown { .. } | Refusal::Stale { .. });
         let waits =
             (has_time && waiter.can_pass(&refusal)) || (is_catching_up && waiter.is_young());
         if !waits {
-            return Err(gate::failure(refusal, config));
+            return Err(gate::failure(&refusal, config));
         }
-        let mut cause = format!("waiting: {}", Refusal::from(refusal));
+        let mut cause = format!("waiting: {refusal}");
         if is_liftable {
             cause += &format!("; {}", permit::next_step(config));
         }

@@ -5,9 +5,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_node::config::Config;
-use quorate_node::gate::{
-    Allowed, Awaited, Closed, Gate, Means, NotKnown, Refusal, Start, WrongData,
-};
+use quorate_node::gate::{Allowed, Awaited, Gate, Means, NotKnown, Refusal, Start, WrongData};
 use quorate_ops::failure::Failure;
 use quorate_proto::boot_wait::WaitStatus;
 use sd_notify::NotifyState;
@@ -50,21 +48,17 @@ impl<'a> Waiter<'a> {
     }
 
     /// Returns whether `closed` ends without a decision, once hosts or their daemons are back.
-    pub(in crate::command) fn can_pass(&self, closed: &Closed) -> bool {
-        if let Closed::Liftable { cause, .. } = closed {
-            return matches!(**cause, Closed::Refused(_));
+    pub(in crate::command) fn can_pass(&self, closed: &Refusal) -> bool {
+        if let Refusal::NoFreshHead { cause, .. } = closed {
+            return !matches!(**cause, Refusal::Unlisted { .. } | Refusal::Unsettled { .. });
         }
         // An outdated head that nothing can lift is that of a start alone or of rules version 1.
         // The former belongs to a running action, which needs the answer at once.
         let is_outdated = matches!(
             closed,
-            Closed::Refused(
-                Refusal::Stale { .. }
-                    | Refusal::NothingKnown { source: NotKnown::Future { .. }, .. }
-            )
+            Refusal::Stale { .. } | Refusal::NothingKnown { source: NotKnown::Future { .. }, .. }
         );
-        (is_outdated && self.follows_boot)
-            || matches!(closed, Closed::Refused(Refusal::Unheard { .. }))
+        (is_outdated && self.follows_boot) || matches!(closed, Refusal::Unheard { .. })
     }
 
     /// Prints the cause of a wait that is longer than that of a normal start.
@@ -101,17 +95,17 @@ fn waiting_for(wrong: &WrongData, config: &Config) -> String {
 pub(super) fn for_data(
     gate: &Gate,
     means: Means<'_>,
-    mut decided: Result<Allowed, Closed>,
+    mut decided: Result<Allowed, Refusal>,
     limit: Option<Duration>,
     (config, env): (&Config, &Env),
-) -> Result<Allowed, Closed> {
+) -> Result<Allowed, Refusal> {
     let mut waiter = Waiter::new(gate, env);
-    while let Err(Closed::Data(wrong)) = &decided
+    while let Err(Refusal::Data(wrong)) = &decided
         && waiter.began.elapsed() < limit.unwrap_or(patience_with(wrong))
     {
         waiter.report(waiting_for(wrong, config));
         std::thread::sleep(ROUND);
-        decided = gate.decide_with_cause(means);
+        decided = gate.decide(means);
     }
     decided
 }
@@ -123,7 +117,7 @@ pub(super) fn until_decided(
     means: Means<'_>,
     config: &Config,
     env: &Env,
-) -> Result<Result<Allowed, Closed>, Failure> {
+) -> Result<Result<Allowed, Refusal>, Failure> {
     let mut waiter = Waiter::new(gate, env);
     let mut has_request = false;
     let request = |gate: &mut Gate| permit::request(gate, None, config, env).is_ok();
@@ -136,7 +130,7 @@ pub(super) fn until_decided(
             status.to_string()
         } else {
             hosts::require_open(&status, config)?;
-            match gate.decide_with_cause(means) {
+            match gate.decide(means) {
                 Ok(allowed) => {
                     // The host may have been suspended, or its agent restarted, meanwhile.
                     let status = gate.check_hosts();
@@ -148,13 +142,13 @@ pub(super) fn until_decided(
                     has_request = has_request && request(gate);
                     status.to_string()
                 }
-                Err(Closed::Data(wrong)) => waiting_for(&wrong, config),
+                Err(Refusal::Data(wrong)) => waiting_for(&wrong, config),
                 Err(closed) if waiter.can_pass(&closed) => {
                     let is_due = !has_request && waiter.began.elapsed() >= NORMAL_WAIT;
-                    if is_due && matches!(closed, Closed::Liftable { .. }) {
+                    if is_due && matches!(closed, Refusal::NoFreshHead { .. }) {
                         has_request = request(gate);
                     }
-                    format!("waiting: {}", Refusal::from(closed))
+                    format!("waiting: {closed}")
                 }
                 Err(closed) => break Err(closed),
             }

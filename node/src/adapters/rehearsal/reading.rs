@@ -1,9 +1,9 @@
 //! Reads this agent's member as a recovery would: while it runs, and from its disk.
 
-use quorate_attest::wording::DiskProblem;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
+use crate::action::DiskError;
 use crate::action::{MemberReader, PREFLIGHT_MAX};
 use crate::host::patience;
 use crate::probe;
@@ -34,7 +34,8 @@ impl Rehearsal<'_> {
 
     async fn read_disk(&self, reader: &dyn MemberReader) -> Vec<HostCheck> {
         const NAME: &str = "disk-reading";
-        let late = |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()));
+        let late =
+            |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()).into());
         let read = tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(PREFLIGHT_MAX)).await;
         let unreadable = |why: &str| {
             HostCheck::warning(NAME, format!("cannot read the member's disk: {why}"), FIX)
@@ -42,14 +43,14 @@ impl Rehearsal<'_> {
         let disk = match read.unwrap_or_else(late) {
             Ok(disk) => disk,
             Err(why) => {
-                return match DiskProblem::decode(&why) {
-                    Some(DiskProblem::Unsupported | DiskProblem::InUse) => Vec::new(),
-                    Some(DiskProblem::Pending) => vec![HostCheck::warning(
+                return match why {
+                    DiskError::Unsupported(_) | DiskError::InUse(_) => Vec::new(),
+                    DiskError::Pending => vec![HostCheck::warning(
                         NAME,
                         "the member's disk has not been read, because that may change its files",
                         "once nobody works on the files, follow `quorate status`",
                     )],
-                    _ => vec![unreadable(&why)],
+                    DiskError::Failed(why) => vec![unreadable(&why)],
                 };
             }
         };

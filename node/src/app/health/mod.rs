@@ -349,12 +349,8 @@ impl HealthWatch {
             None => (ProcessState::Runs, None),
         };
         let may_start = reading != Reading::Up && process != ProcessState::AtGate;
-        match self.adapters.of(Kind::Restart) {
-            Ok(adapter) if may_start && adapter.is_starting().await => {
-                (ProcessState::Starting, main)
-            }
-            Ok(_) | Err(_) => (process, main),
-        }
+        let is_starting = may_start && self.adapters.is_member_starting().await;
+        (if is_starting { ProcessState::Starting } else { process }, main)
     }
 
     /// Returns the time since the member last passed its probe.

@@ -8,11 +8,11 @@ use quorate_attest::history::History;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::position::Position;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::pace;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,6 +21,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::stamp::StampedReading;
 use super::{INTERVAL, remember};
 use crate::action::Adapter;
+use crate::action::DiskError;
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
 use crate::observe::own_health::OwnRead;
@@ -60,11 +61,11 @@ enum Disk {
     #[default]
     Unread,
     /// Dropping the set ends the reading.
-    Reading(JoinSet<Result<StampedReading, String>>),
+    Reading(JoinSet<Result<StampedReading, DiskError>>),
     Read(Box<StampedReading>),
     Failed {
         retry: Instant,
-        why: String,
+        why: DiskError,
     },
 }
 
@@ -133,7 +134,7 @@ impl Poller {
             // This reading may have changed it, as when a primary has deleted all its data.
             self.memory.send_modify(|it| it.set_replication(self.replication(history)));
             // Such a reader still tells an empty disk, so this one holds data.
-            if matches!(&disk, Disk::Failed { why, .. } if is_unsupported(why)) {
+            if matches!(&disk, Disk::Failed { why: DiskError::Unsupported(_), .. }) {
                 self.memory.send_modify(|it| it.record_some_data(cluster, now));
             }
             self.memory.send_modify(|it| it.record(attempt, (history, cluster, name), now));
@@ -177,7 +178,8 @@ impl Poller {
     ) -> Attempt {
         let Some(reader) = self.adapters.reader() else {
             for adapter in sources {
-                let asked = timeout(self.deadline * 2, adapter.position(self.deadline)).await;
+                let asked =
+                    timeout(self.deadline * 2, adapter.roles().position(self.deadline)).await;
                 if let Ok(position @ Some(_)) = asked {
                     return Attempt::Running(Reading::at(position));
                 }
@@ -205,28 +207,22 @@ impl Poller {
             self.advance(disk).await;
         }
         // Some readers decline beside a gate, which says nothing about the disk.
-        let is_in_use = |why: &str| DiskProblem::decode(why) == Some(DiskProblem::InUse);
-        if is_at_gate && matches!(disk, Disk::Failed { why, .. } if is_in_use(why)) {
+        if is_at_gate && matches!(disk, Disk::Failed { why: DiskError::InUse(_), .. }) {
             *disk = Disk::Unread;
         }
-        match disk {
-            Disk::Read(taken) => Attempt::Disk(taken.reading.clone()),
-            Disk::Reading(_) => {
-                Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
+        let why = match disk {
+            Disk::Read(taken) => return Attempt::Disk(taken.reading.clone()),
+            Disk::Reading(_) | Disk::Failed { why: DiskError::Pending, .. } => {
+                ReadingProblem::Pending.to_string()
             }
             // It is read after the decision. Until then a start must not take it for unreadable.
             Disk::Unread if is_stopped && self.adapters.starts().is_some() => {
-                Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
+                ReadingProblem::Pending.to_string()
             }
-            Disk::Failed { why: cause, .. } if awaits_request(cause) => {
-                Attempt::Failed { why: Some(cause.clone()), is_stopped }
-            }
-            Disk::Failed { why: cause, .. } if !is_unsupported(cause) => {
-                let why = format!("{}: {cause}", DiskProblem::Unreadable);
-                Attempt::Failed { why: Some(why), is_stopped }
-            }
-            Disk::Unread | Disk::Failed { .. } => Attempt::Failed { why: Some(why), is_stopped },
-        }
+            Disk::Unread | Disk::Failed { why: DiskError::Unsupported(_), .. } => why,
+            Disk::Failed { why, .. } => format!("{}: {why}", ReadingProblem::Unreadable),
+        };
+        Attempt::Failed { why: Some(why), is_stopped }
     }
 
     /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
@@ -242,7 +238,7 @@ impl Poller {
             let (adapters, deadline) = (self.adapters.clone(), self.deadline);
             let mut task = JoinSet::new();
             task.spawn(async move {
-                let reader = adapters.reader().ok_or("no reader")?;
+                let reader = adapters.reader().ok_or_else(|| "no reader".to_owned())?;
                 // PostgreSQL names its directory in its own table, and not in `[gate]`.
                 let directory = match adapters.data_directory() {
                     Some(directory) => Some(directory.to_owned()),
@@ -255,9 +251,10 @@ impl Poller {
                     })
                 };
                 match read().await {
-                    Err(why) if awaits_request(&why) => Err(why),
                     // A start that failed at once may have had the disk open.
-                    Err(why) if !is_unsupported(&why) && adapters.starts().is_some() => {
+                    Err(DiskError::InUse(_) | DiskError::Failed(_))
+                        if adapters.starts().is_some() =>
+                    {
                         tokio::time::sleep(INTERVAL * 2).await;
                         read().await
                     }
@@ -270,13 +267,13 @@ impl Poller {
         let Ok(Some(joined)) = tokio::time::timeout(INTERVAL / 2, task.join_next()).await else {
             return;
         };
-        *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
+        *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string().into())) {
             Ok(taken) => Disk::Read(Box::new(taken)),
-            Err(why) if awaits_request(&why) => {
+            Err(why @ DiskError::Pending) => {
                 Disk::Failed { retry: Instant::now() + UNREAD_RETRY, why }
             }
             Err(why) => {
-                tracing::debug!(why, "cannot read the stopped member's disk");
+                tracing::debug!(%why, "cannot read the stopped member's disk");
                 Disk::Failed { retry: Instant::now() + DISK_RETRY, why }
             }
         };
@@ -313,16 +310,6 @@ impl Poller {
 /// one, if it said the same. A slow member, a starved agent or a long `interval` renews it late.
 fn is_news(age: Option<Span>) -> bool {
     age.is_none_or(|age| age >= LATE_AFTER)
-}
-
-/// Returns whether a reader's `error` means that its system has no reading from a disk.
-fn is_unsupported(error: &str) -> bool {
-    DiskProblem::decode(error) == Some(DiskProblem::Unsupported)
-}
-
-/// Returns whether a reader's `error` means that the disk is read only when an operator asks.
-fn awaits_request(error: &str) -> bool {
-    DiskProblem::decode(error) == Some(DiskProblem::Pending)
 }
 
 #[cfg(test)]

@@ -10,9 +10,9 @@ use std::time::Duration;
 use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
-use quorate_attest::wording::DiskProblem;
 
 use super::INTERVAL;
 use crate::action::PREFLIGHT_MAX;
@@ -46,8 +46,8 @@ pub fn check_survivor(
     is_read_on_request: bool,
     proposal: &Proposal,
 ) -> Result<(), &'static str> {
-    let problem = own.and_then(Reading::disk_problem);
-    let is_unread = is_read_on_request && problem == Some(DiskProblem::Pending);
+    let problem = own.and_then(Reading::known_problem);
+    let is_unread = is_read_on_request && problem == Some(ReadingProblem::Pending);
     if is_unread && proposal.kind == Kind::DeclareDead && !mutant::is("unread-survivor-passes") {
         return Err("its disk is not read yet; if this lasts, end any work on its files, and \
                     propose this again");
@@ -69,7 +69,7 @@ pub(super) async fn read_for_dry_run(
     }
     let (read, mut memory) = (readings.clock.now(), readings.memory.clone());
     let has_result = |note: &ReadingNote| {
-        note.observed > read && note.reading.disk_problem() != Some(DiskProblem::Pending)
+        note.observed > read && note.reading.known_problem() != Some(ReadingProblem::Pending)
     };
     let reported = memory.wait_for(|memory: &Memory| memory.note().is_some_and(has_result));
     drop(tokio::time::timeout(REPORT_MAX, reported).await);

@@ -7,6 +7,8 @@ use std::time::SystemTime;
 
 use quorate_attest::reading::Reading;
 
+use crate::action::DiskError;
+
 /// The entries of the data directory, with the time of each one's last change.
 type Stamp = BTreeMap<OsString, SystemTime>;
 
@@ -22,8 +24,8 @@ pub(super) struct StampedReading {
 impl StampedReading {
     pub(super) async fn take(
         directory: Option<PathBuf>,
-        read: impl Future<Output = Result<Reading, String>>,
-    ) -> Result<Self, String> {
+        read: impl Future<Output = Result<Reading, DiskError>>,
+    ) -> Result<Self, DiskError> {
         let stamp = stamp(directory.clone()).await;
         Ok(Self { reading: read.await?, directory, stamp })
     }

@@ -9,10 +9,10 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{AcceptedLoss, Extent, Loss};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source, weigh};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
-use quorate_attest::wording::DiskProblem;
 
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Action, Measure, Verdict};
@@ -108,7 +108,7 @@ impl Judge<'_> {
             return Some(Vec::new());
         }
         let Readings { quorum, cluster, .. } = self.readings;
-        let facts = quorum.facts_about(cluster, &writers).await.ok()?;
+        let facts = quorum.sightings(cluster, &writers).await.ok()?.facts;
         let mut newest = Agreement::default();
         facts.into_iter().for_each(|fact| newest.take(fact));
         // An agent publishes every change at once, so its newest fact holds while the agent lives.
@@ -179,7 +179,7 @@ impl Judge<'_> {
         };
         let cause = rest.iter().find_map(|(member, _)| {
             let reading = &rest.renewed(member)?.reading;
-            let is_pending = reading.disk_problem() == Some(DiskProblem::Pending);
+            let is_pending = reading.known_problem() == Some(ReadingProblem::Pending);
             let problem = if is_pending { "it is stopped" } else { reading.problem.as_deref()? };
             Some(format!(" ({member}: {problem})"))
         });

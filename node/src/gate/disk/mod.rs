@@ -71,7 +71,8 @@ impl DiskGuard {
             Some(late) => self.unless_empty(late),
             None => {
                 let remembered = check_disk(data_dir, cluster, None);
-                let report = DiskReport::of(&remembered, &Err("no agent answered".to_owned()));
+                let report =
+                    DiskReport::of(&remembered, &Err("no agent answered".to_owned().into()));
                 self.unless_empty(self.unwatched(report))
             }
         })

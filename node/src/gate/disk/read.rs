@@ -7,10 +7,10 @@ use std::time::Duration;
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{Replication, Start};
-use quorate_attest::wording::DiskProblem;
 use tokio::time::timeout;
 
 use super::report::DiskReport;
+use crate::action::DiskError;
 use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -44,7 +44,7 @@ pub(in crate::gate) async fn read_for_gate(
     };
     let replication = agent.readings().map(|readings| readings.known_data().replication);
     let disk = if replication == Some(Replication::Unguarded) {
-        Err(DiskProblem::Unsupported.to_string())
+        Err(DiskError::Unsupported(None))
     } else {
         tokio::join!(read_unless_running(adapters), heard).0
     };
@@ -76,16 +76,15 @@ pub(in crate::gate) async fn read_stopped(
         loop {
             adapters.open_disk().await;
             let disk = reader.read_disk(READ_STOPPED_MAX).await;
-            let problem = disk.as_ref().err().and_then(|why| DiskProblem::decode(why));
-            let is_early = matches!(problem, Some(DiskProblem::Pending | DiskProblem::InUse));
+            let is_early = matches!(disk, Err(DiskError::Pending | DiskError::InUse(_)));
             if !(is_early && wait.again().await) {
-                return (disk, problem);
+                return disk;
             }
         }
     };
     let late = |_| format!("the reading took more than {} s", READ_STOPPED_MAX.as_secs());
-    let (disk, problem) = timeout(READ_STOPPED_MAX, read).await.map_err(late)?;
-    if problem == Some(DiskProblem::Unsupported) {
+    let disk = timeout(READ_STOPPED_MAX, read).await.map_err(late)?;
+    if matches!(disk, Err(DiskError::Unsupported(_))) {
         return Ok(());
     }
     let disk = disk?;
@@ -111,7 +110,7 @@ pub(super) fn read_without_agent(config: &Config) -> io::Result<DiskReport> {
         Ok(Reading::at(Some(0)))
     } else {
         // Only the agent knows whether the system's test for data is confirmed.
-        Err("only its running agent reads it".to_owned())
+        Err("only its running agent reads it".to_owned().into())
     };
     Ok(classify(&config.data_dir, &config.cluster, &disk))
 }
@@ -123,33 +122,32 @@ pub(super) fn is_empty(gate: &GateConfig) -> bool {
 }
 
 /// Reads the disk without changing it.
-pub(super) async fn read(adapters: &Adapters) -> Result<Reading, String> {
+pub(super) async fn read(adapters: &Adapters) -> Result<Reading, DiskError> {
     let reading = match (adapters.disk_opener(), adapters.reader()) {
         (Some(opener), _) => opener.read_at_gate(),
         (None, Some(reader)) => reader.read_disk(READ_MAX),
-        (None, None) => return Err(DiskProblem::Unsupported.to_string()),
+        (None, None) => return Err(DiskError::Unsupported(None)),
     };
     let late = |_| format!("the reading took more than {} s", READ_MAX.as_secs());
     timeout(READ_MAX, reading).await.map_err(late)?
 }
 
 /// The files of a running member lag behind it, and must not be taken for rolled back.
-async fn read_unless_running(adapters: &Adapters) -> Result<Reading, String> {
+async fn read_unless_running(adapters: &Adapters) -> Result<Reading, DiskError> {
     let participates = async {
         let Some(reader) = adapters.reader() else { return false };
         let asked = timeout(ANSWER_MAX, reader.read_running(ANSWER_MAX)).await;
         matches!(asked, Ok(Ok(running)) if running.participating == Some(true))
     };
     let (disk, participates) = tokio::join!(read(adapters), participates);
-    if participates { Err(DiskProblem::InUse.to_string()) } else { disk }
+    if participates { Err(DiskError::InUse(None)) } else { disk }
 }
 
-fn classify(data_dir: &Path, cluster: &ClusterId, disk: &Result<Reading, String>) -> DiskReport {
+fn classify(data_dir: &Path, cluster: &ClusterId, disk: &Result<Reading, DiskError>) -> DiskReport {
     let mut check = check_disk(data_dir, cluster, disk.as_ref().ok());
     // Some readers tell only whether there is data. Its return is all that can end their finding.
-    let problem = disk.as_ref().err().and_then(|why| DiskProblem::decode(why));
     if check.known.is_refuted_by_some_data(check.class)
-        && problem == Some(DiskProblem::Unsupported)
+        && matches!(disk, Err(DiskError::Unsupported(_)))
         && let Some(mark) = check.known.mark.clone()
     {
         check = check_disk(data_dir, cluster, Some(&mark.data));

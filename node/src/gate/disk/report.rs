@@ -5,9 +5,9 @@ use std::fmt;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Start};
-use quorate_attest::wording::DiskProblem;
 use serde::{Deserialize, Serialize};
 
+use crate::action::DiskError;
 use crate::reading::DiskCheck;
 
 #[derive(Serialize, Deserialize)]
@@ -46,18 +46,16 @@ pub(in crate::gate) struct DiskReport {
 }
 
 impl DiskReport {
-    pub(super) fn of(check: &DiskCheck, disk: &Result<Reading, String>) -> Self {
+    pub(super) fn of(check: &DiskCheck, disk: &Result<Reading, DiskError>) -> Self {
         let DiskCheck { class, start, known, .. } = check;
-        let problem = disk.as_ref().err().and_then(|why| DiskProblem::decode(why));
-        let is_expected = matches!(problem, Some(DiskProblem::Unsupported | DiskProblem::InUse));
-        let unread = disk.as_ref().err().filter(|_| known.has_run() && !is_expected);
+        let unread = disk.as_ref().err().filter(|why| known.has_run() && !why.is_expected());
         let fault = (*start != Start::Allowed).then(|| fault(*class, known, disk.as_ref().ok()));
         let fact = match (fault, unread) {
             (Some(fault), Some(why)) => Some(format!("{fault}, as last read ({why})")),
             (None, Some(why)) => Some(format!("its disk was not checked: {why}")),
             (fault, None) => fault,
         };
-        let needs_opening = problem == Some(DiskProblem::Pending)
+        let needs_opening = matches!(disk, Err(DiskError::Pending))
             && known.has_run()
             && !known.admits(DiskClass::Unread);
         Self { class: *class, start: *start, fact, has_mark: known.mark.is_some(), needs_opening }

@@ -3,9 +3,9 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
 use quorate_attest::remediation::Kind;
-use quorate_attest::wording::DiskProblem;
 
 use super::read::read;
 use super::report::fault;
@@ -67,7 +67,7 @@ pub fn refuses_restart(known: &KnownData, class: DiskClass, is_stopped: bool) ->
 pub(crate) fn is_restart_futile(all: &ClusterReadings, member: &MemberId) -> bool {
     let Some((note, known)) = all.renewed(member).zip(all.known_data(member)) else { return false };
     // Its files have changed since the finding, and only a start has them read again.
-    if note.reading.disk_problem() == Some(DiskProblem::Pending) {
+    if note.reading.known_problem() == Some(ReadingProblem::Pending) {
         return false;
     }
     match known.start() {

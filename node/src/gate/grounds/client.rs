@@ -32,22 +32,14 @@ use crate::log::trust::Testimony;
 
 /// A way to reach the other members' agents.
 pub trait PeerAgents: fmt::Debug + Send + Sync {
-    /// Sends `request` to each of `agents`. Returns one reply or cause of failure each, in order.
+    /// Sends `request` to each of `agents`, preferring the addresses that `charter` records. Returns one
+    /// reply or cause of failure each, in order.
     fn ask(
         &self,
+        charter: &Charter,
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>>;
-
-    /// Like [`Self::ask`], but prefers the addresses that `charter` records.
-    fn ask_under(
-        &self,
-        _charter: &Charter,
-        agents: &[KeyName],
-        request: &StatementRequest,
-    ) -> Vec<Result<StatementReply, String>> {
-        self.ask(agents, request)
-    }
 
     /// Asks each of `agents` what it has verified. Returns `None` for a silent one.
     fn recall(&self, _charter: &Charter, agents: &[KeyName]) -> Vec<Option<Testimony>> {
@@ -66,14 +58,6 @@ pub(crate) struct TlsPeers {
 
 impl PeerAgents for TlsPeers {
     fn ask(
-        &self,
-        agents: &[KeyName],
-        request: &StatementRequest,
-    ) -> Vec<Result<StatementReply, String>> {
-        self.ask_each(agents, request)
-    }
-
-    fn ask_under(
         &self,
         charter: &Charter,
         agents: &[KeyName],

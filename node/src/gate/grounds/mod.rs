@@ -30,7 +30,6 @@ pub use self::giver::Giver;
 pub(crate) use self::hosts::Confirmer;
 pub use self::permit::PermitFiles;
 pub(crate) use self::permit::log_permits;
-pub use self::recall::recall_under;
 pub use self::recall::{Recalled, recall};
 pub use self::roster::report_roster;
 pub(crate) use self::server::Server;

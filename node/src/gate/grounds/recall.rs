@@ -37,20 +37,11 @@ pub struct Recalled {
     pub reading: Option<String>,
 }
 
-/// Asks each agent at its `host:port`, as the identity in `files`. Blocks for a few seconds at most.
-/// Returns one reply or cause of failure each, in order.
+/// Asks each agent at its `host:port`, as the identity in `files` and with the TLS authorities that
+/// `charter` pins. Blocks for a few seconds at most. Returns one reply or cause of failure each, in order.
 #[must_use]
 pub fn recall(
-    files: TlsFiles,
-    agents: &BTreeMap<KeyName, String>,
-) -> Vec<Result<Recalled, String>> {
-    recall_under(None, files, agents)
-}
-
-/// Like [`recall`], with the TLS authorities that `charter` pins.
-#[must_use]
-pub fn recall_under(
-    charter: Option<&Charter>,
+    charter: &Charter,
     files: TlsFiles,
     agents: &BTreeMap<KeyName, String>,
 ) -> Vec<Result<Recalled, String>> {
@@ -64,7 +55,7 @@ pub fn recall_under(
         peers: agents.iter().map(peer).collect(),
     };
     let names: Vec<KeyName> = agents.keys().cloned().collect();
-    let charter = charter.cloned().map(std::sync::Arc::new);
+    let charter = Some(std::sync::Arc::new(charter.clone()));
     TlsPeers { config, files, charter }.ask_each(&names, &RecallRequest::V1)
 }
 

@@ -13,6 +13,7 @@ use quorate_attest::mutant;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use crate::action::role::cannot_stop;
 use crate::action::{Adapter, Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -97,14 +98,9 @@ impl Brake {
         !matches!(self.means, Means::None)
     }
 
-    /// Stops the member if it is running, and returns whether the stop is confirmed.
-    pub async fn stands_still(&self) -> bool {
-        self.confirms(false).await
-    }
-
-    /// Like [`Self::stands_still`]. If the log `tracks_hosts`, a stop covers only this host, so it may
-    /// also be confirmed where the member has never run.
-    pub(super) async fn confirms(&self, tracks_hosts: bool) -> bool {
+    /// Stops the member if it is running, and returns whether the stop is confirmed. If the log
+    /// `tracks_hosts`, a stop covers only this host, so it may be confirmed where the member has never run.
+    pub async fn confirms(&self, tracks_hosts: bool) -> bool {
         self.confirms_after(self.end_processes(tracks_hosts)).await
     }
 
@@ -163,7 +159,10 @@ impl Brake {
     async fn end_processes(&self, tracks_hosts: bool) -> Halted {
         match &self.means {
             Means::Process(supervisor) => self.stop_process(supervisor, tracks_hosts).await,
-            Means::Adapter(adapter) => adapter.stop_member(STOP).await,
+            Means::Adapter(adapter) => match adapter.roles().member {
+                Some(member) => member.stop_member(STOP).await,
+                None => cannot_stop(),
+            },
             Means::None => Halted::Unknown(format!("only {MANAGERS} could stop it")),
         }
     }
@@ -247,13 +246,13 @@ mod tests {
         let supervisor = supervisor(base.path());
         supervisor.start().await.unwrap();
         let brake = brake(Means::Process(supervisor.clone()), None);
-        assert!(brake.stands_still().await);
+        assert!(brake.confirms(false).await);
         assert_eq!(supervisor.find(), None);
         // A member that was seen to stop stays stopped when its pid file is removed.
         fs::remove_file(base.path().join("pid")).unwrap();
-        assert!(brake.stands_still().await);
+        assert!(brake.confirms(false).await);
         brake.let_go().await;
-        assert!(!brake.stands_still().await, "it may have started since");
+        assert!(!brake.confirms(false).await, "it may have started since");
     }
 
     #[tokio::test]
@@ -265,9 +264,9 @@ mod tests {
                 fs::write(base.path().join("pid"), text).unwrap();
             }
             let brake = brake(Means::Process(supervisor(base.path())), None);
-            assert!(!brake.stands_still().await, "{text:?}");
+            assert!(!brake.confirms(false).await, "{text:?}");
         }
-        assert!(!brake(Means::None, None).stands_still().await);
+        assert!(!brake(Means::None, None).confirms(false).await);
     }
 
     #[tokio::test]
@@ -307,11 +306,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
         let brake = brake(old_pid_file(base.path()), Some(probe));
-        assert!(!brake.stands_still().await);
+        assert!(!brake.confirms(false).await);
         fs::write(base.path().join("pid"), "4194999\n").unwrap();
-        assert!(!brake.stands_still().await, "an id alone says no more");
+        assert!(!brake.confirms(false).await, "an id alone says no more");
         drop(listener);
-        assert!(brake.stands_still().await, "it ended, and nobody listens");
+        assert!(brake.confirms(false).await, "it ended, and nobody listens");
     }
 
     /// It was started by hand, and its quorum is lost: health says 503, or nothing at all.
@@ -334,7 +333,7 @@ mod tests {
             for at in [sick_at, mute_at] {
                 let probe = path.replace("AT", &at.to_string());
                 let brake = brake(old_pid_file(base.path()), Some(probe.parse().unwrap()));
-                assert!(!brake.stands_still().await, "{probe}");
+                assert!(!brake.confirms(false).await, "{probe}");
             }
         }
         server.abort();
@@ -348,7 +347,7 @@ mod tests {
         let pid_file = base.path().join("pid").display().to_string();
         for probe in [format!("process://{pid_file}"), "command:///bin/false".to_owned()] {
             let brake = brake(old_pid_file(base.path()), Some(probe.parse().unwrap()));
-            assert!(!brake.stands_still().await, "{probe}");
+            assert!(!brake.confirms(false).await, "{probe}");
         }
     }
 
@@ -362,10 +361,10 @@ mod tests {
         drop(closed);
         let probe: Probe = format!("tcp://{at}").parse().unwrap();
         let brake = brake(Means::Process(supervisor), Some(probe));
-        assert!(brake.stands_still().await, "it ran, and was seen to end");
+        assert!(brake.confirms(false).await, "it ran, and was seen to end");
         let by_hand = TcpListener::bind(at).await.unwrap();
-        assert!(!brake.stands_still().await, "somebody has started it by hand");
+        assert!(!brake.confirms(false).await, "somebody has started it by hand");
         drop(by_hand);
-        assert!(brake.stands_still().await);
+        assert!(brake.confirms(false).await);
     }
 }

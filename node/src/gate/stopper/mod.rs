@@ -50,18 +50,9 @@ pub struct Stopper {
 }
 
 impl Stopper {
-    /// Checks once, and returns whether a hold keeps this agent from starting actions.
-    pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
-        self.check(view, true).await
-    }
-
-    /// Like [`Self::look`]. Unless it `stops_for_log`, only a hold stops the member, and no other stop
-    /// is reported.
-    pub(crate) async fn check(
-        &self,
-        view: &View,
-        stops_for_log: bool,
-    ) -> Result<bool, StopperHalt> {
+    /// Checks once, and returns whether a hold keeps this agent from starting actions. Unless it
+    /// `stops_for_log`, only a hold stops the member, and no other stop is reported.
+    pub async fn check(&self, view: &View, stops_for_log: bool) -> Result<bool, StopperHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
         // The log was restored from before the member's death or return, so it says nothing about it now.
         let is_spared = |topic| {

@@ -103,9 +103,10 @@ impl DataTable {
             (None, None) => Store::Folder(resolved(&site.path(Path::new(named))).join(cluster)),
         };
         let within = Duration::from_millis(self.verified_within_ms.unwrap_or(30 * 24 * HOUR_MS));
-        let agent = table.agent();
-        let deployment =
-            Deployment { data_dir: agent.data_dir.clone(), charter: agent.charter.clone() };
+        let deployment = Deployment {
+            data_dir: site.data_dir.to_owned(),
+            charter: site.charter.map(ToOwned::to_owned),
+        };
         Ok(Some(Repository {
             store,
             cluster: cluster.to_owned(),
@@ -247,7 +248,7 @@ impl Data {
         }
         let system = read.system(site, table, &directory.path)?;
         let scratch = read.scratch_dir.as_deref().map(|path| site.path(path));
-        let scratch = resolved(&scratch.unwrap_or_else(|| table.agent().data_dir.join("scratch")));
+        let scratch = resolved(&scratch.unwrap_or_else(|| site.data_dir.join("scratch")));
         let repository = read.repository(site, table)?;
         let apart = |key, path: &Path| {
             if !path.starts_with(&directory.path) && !directory.path.starts_with(path) {

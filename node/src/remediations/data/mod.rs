@@ -61,6 +61,7 @@ pub(crate) use self::repository::Repository;
 pub(crate) use self::request::{PARAMETERS, required_backup};
 pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
+use crate::action::DiskError;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameters,
@@ -205,7 +206,7 @@ impl MemberReader for Data {
         self.system.read(deadline).await
     }
 
-    async fn read_disk(&self, deadline: Duration) -> Result<Reading, String> {
+    async fn read_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
         self.system.read_disk(&self.directory.path, deadline).await
     }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_attest::id::ProposalId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
-use quorate_attest::wording::DiskProblem;
 use tokio_util::sync::CancellationToken;
 
+use crate::action::DiskError;
 use crate::action::Snapshots;
 use crate::host::join::join_all;
 use crate::host::program::Program;
@@ -30,7 +30,7 @@ impl System {
 
     /// Returns the adapter's own way to take snapshots, if it has one.
     pub(super) fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        self.guarded.adapters.iter().find_map(|adapter| adapter.snapshots())
+        self.guarded.adapters.iter().find_map(|adapter| adapter.roles().cluster?.snapshots())
     }
 
     /// Returns the command `key` with `folder` in `QUORATE_DIR`, if it is configured.
@@ -80,17 +80,16 @@ impl System {
         &self,
         directory: &Path,
         deadline: Duration,
-    ) -> Result<Reading, String> {
+    ) -> Result<Reading, DiskError> {
         let own = match self.guarded.reader() {
             Some(reader) => reader.read_disk(deadline).await,
-            None => Err(DiskProblem::Unsupported.to_string()),
+            None => Err(DiskError::Unsupported(None)),
         };
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
             Some(role) => {
                 let mut reading = own.unwrap_or_else(|why| {
                     let mut unread = Reading::default();
-                    let is_pending = DiskProblem::decode(&why) == Some(DiskProblem::Pending);
-                    unread.problem = is_pending.then_some(why);
+                    unread.problem = (why == DiskError::Pending).then(|| why.to_string());
                     unread
                 });
                 reading.role = Some(role?);

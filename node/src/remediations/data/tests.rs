@@ -56,6 +56,10 @@ impl Host {
             process: Some(&process),
             verify: 2 * DEADLINE,
             gate: &GateConfig::default(),
+            data_dir: &root.path().join("data"),
+            execute: Duration::from_secs(60),
+            charter: None,
+            validator_keys: None,
             permits: &Permits::default(),
         };
         let adapters = build(&site, &tables.get("adapter").unwrap()).unwrap();

@@ -62,7 +62,7 @@ impl Disk {
             folders: all("data_dir").chain(all("scratch_dir")).collect(),
         };
         protected.folders.extend(data::directory_beside(table)?.map(|it| base.join(it)));
-        protected.trees.push(table.agent().data_dir.clone());
+        protected.trees.push(site.data_dir.to_owned());
         protected.folders.extend(site.gate.directory.iter().chain([&base]).cloned());
         let mut rules = BTreeMap::new();
         for (name, config) in tables {

@@ -63,7 +63,7 @@ impl Limit {
             set,
             check: config.check.map(|words| command("limit.check", &words)).transpose()?,
             range: config.min..=config.max,
-            undo: UndoFile::new(&table.agent().data_dir, &format!("limit-{name}")),
+            undo: UndoFile::new(site.data_dir, &format!("limit-{name}")),
         })
     }
 

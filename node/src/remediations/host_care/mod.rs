@@ -148,7 +148,7 @@ pub(crate) fn build(
         (config.settle_ms.unwrap_or(20_000), config.stable_ms.unwrap_or(5_000));
     let window = Duration::from_millis(settle_ms.saturating_add(stable_ms));
     let has_trials = !config.limit.is_empty() || config.network.is_some();
-    if window >= site.verify || (has_trials && window >= table.agent().execute / 2) {
+    if window >= site.verify || (has_trials && window >= site.execute / 2) {
         let why = "with stable_ms it must be less than action.verify_ms and, for a limit or the \
                    network, less than half of action.execute_ms";
         return Err(table.refuse("settle_ms", format!("{settle_ms} + {stable_ms}"), why));

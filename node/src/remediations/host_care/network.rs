@@ -67,7 +67,7 @@ impl Network {
             check: config.check.map(|words| command("network.check", &words)).transpose()?,
             rules: config.rules.map(|path| site.path(&path)),
             peers: Peers::of(site, table),
-            undo: UndoFile::new(&table.agent().data_dir, "network"),
+            undo: UndoFile::new(site.data_dir, "network"),
         })
     }
 

@@ -72,7 +72,7 @@ impl Template for Init {
     }
 
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
-        let Some(Validator { config: home, .. }) = own.validator() else { return };
+        let Some(Validator { config: home, .. }) = own.validator.as_ref() else { return };
         file.text.push_str(&start_table(own, home));
         // Writing to a String cannot fail.
         let _ = write!(file.text, "\n[adapter.{NAME}]\nhome = {}\nnodes = [\n", quoted(home));
@@ -156,7 +156,7 @@ fn describe(
     member.warnings.extend(warnings.into_iter().map(|why| format!("{template}: {why}")));
     let p2p = p2p.unwrap_or_else(|| p2p_address(&settings, &member.client, is_own));
     let block_window = Some(settings.timeouts.commit * 3 + settings.timeouts.rounds(3));
-    member.set_validator(Validator { config: home, p2p, key, block_window });
+    member.validator = Some(Validator { config: home, p2p, key, block_window });
     Ok(())
 }
 

@@ -27,7 +27,7 @@ use crate::member::site::Site;
 use crate::observe::guarded::GuardedSystems;
 use crate::probe::ProbeConfig;
 use crate::remediations::ban::evidence::chain::Protocol as _;
-use crate::remediations::table::{AgentSettings, Table};
+use crate::remediations::table::Table;
 
 const SOON: Duration = Duration::from_secs(30);
 const MEMBERS: [&str; 4] = ["n1", "n2", "n3", "n4"];
@@ -94,9 +94,12 @@ fn build(member: &str, keys: &str) -> Result<CometAdapter, String> {
         verify: SOON,
         gate: &GateConfig::default(),
         permits: &Permits::default(),
+        data_dir: Path::new("data"),
+        execute: Duration::from_secs(60),
+        charter: None,
+        validator_keys: None,
     };
-    let (guarded, agent) = (GuardedSystems::default(), AgentSettings::at("data".into()));
-    let table = Table::new("cometbft", &site, &Arc::new(tables), &guarded, &agent);
+    let table = Table::new("cometbft", &site, &Arc::new(tables), &GuardedSystems::default());
     CometAdapter::new(&site, table).map_err(|why| why.to_string())
 }
 

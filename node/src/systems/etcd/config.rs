@@ -72,7 +72,7 @@ pub(crate) fn build(
     let lineage = Lineage::new(table.guarded().agent);
     Ok(Arc::new(EtcdAdapter {
         restore_program,
-        agent_dir: Some(table.agent().data_dir.clone()),
+        agent_dir: Some(site.data_dir.to_owned()),
         repository,
         lineage,
         etcdctl,

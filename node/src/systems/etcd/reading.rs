@@ -24,6 +24,7 @@ use super::store::Summary;
 use super::trouble::Alarm;
 use super::wal::Unapplied;
 use super::{EtcdAdapter, POSITION, wal};
+use crate::action::DiskError;
 use crate::action::{MemberReader, Preflight};
 
 /// Returns a trouble as the sentence that older programs show.
@@ -130,7 +131,7 @@ impl MemberReader for EtcdAdapter {
         [self.copies.data_dir.clone()].into_iter().chain(log).collect()
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
         Ok(self.disk_reading().await?.reading)
     }
 }

@@ -172,7 +172,7 @@ pub(crate) fn build(
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     Ok(Arc::new(LedgerAdapter {
         directory: directory.or_else(|| site.gate.directory.clone()),
-        ids: OwnIds::new(&table.agent().data_dir, table.guarded().agent),
+        ids: OwnIds::new(site.data_dir, table.guarded().agent),
         member: site.member.to_string(),
         nodes,
         caller: config.caller,

@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::Word;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::{Reading, Role};
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::{blocking, file};
 use quorate_proto::shell;
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
-use crate::action::{MemberReader, NOT_ADDED};
+use crate::action::DiskError;
+use crate::action::MemberReader;
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
 use crate::observe::own_ids::history_of;
@@ -68,8 +69,8 @@ impl MemberReader for LedgerAdapter {
 
     /// Only a disk without data has a position. Version A discards its state at a start, and version B
     /// finds its heights only by executing its write-ahead log.
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        let directory = self.directory.clone().ok_or(DiskProblem::Unsupported.sentence())?;
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        let directory = self.directory.clone().ok_or(DiskError::Unsupported(None))?;
         let failed = format!("cannot list {}", directory.display());
         let names = blocking::run(move || disk_identity::entries(&directory)).await;
         let names =
@@ -86,7 +87,7 @@ impl MemberReader for LedgerAdapter {
             disk.problem = Some(why.to_owned());
             return Ok(disk);
         }
-        Err(format!("{}: only a start of the Ledger gives its heights", DiskProblem::Unsupported))
+        Err(DiskError::Unsupported(Some("only a start of the Ledger gives its heights".to_owned())))
     }
 
     async fn was_started(&self) -> Option<bool> {
@@ -122,7 +123,7 @@ impl LedgerAdapter {
             .option("--param", address)
             .option("--reason", "new")
             .flag("--approve");
-        format!("{NOT_ADDED}; rejoin it, or if it is new run `{add}`")
+        format!("{}; rejoin it, or if it is new run `{add}`", ReadingProblem::NotAdded)
     }
 
     /// Returns whether the node's leader answers and a majority of the voters names it.

@@ -52,9 +52,9 @@ impl Template for Init {
     }
 
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], flags: &Flags) {
-        let Some(Validator { config, .. }) = own.validator() else { return };
+        let Some(Validator { config, .. }) = own.validator.as_ref() else { return };
         let mut all = all.to_vec();
-        let key = |member: &SystemMember| member.validator()?.key.clone();
+        let key = |member: &SystemMember| member.validator.as_ref()?.key.clone();
         let has_keys = all.iter().all(|it| flags.is_full_node(&it.name) || key(it).is_some());
         if has_keys {
             // dBFT orders validators by their keys' X coordinates.

@@ -170,7 +170,7 @@ pub(crate) fn build(
         Variant::NeoGo => (Some(Files::of(process, config_file)), None),
         Variant::NeoRs => (None, Some(SavedContext::of(process, config_file))),
     };
-    let keys = table.agent().validator_keys.iter();
+    let keys = site.validator_keys.into_iter().flatten();
     let members = keys.filter_map(|(member, key)| Some((nodes::parse_key(key)?, member.clone())));
     Ok(Arc::new(NeoAdapter {
         own,

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::reading::Reading;
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::file;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::VERIFY_BLOCKS;
 use super::database::Database;
+use crate::action::DiskError;
 use crate::action::LIMIT;
 use crate::host::ProcessConfig;
 use crate::host::launch::Launch;
@@ -194,8 +194,8 @@ impl Files {
     }
 
     /// Reads the node's database. This call blocks.
-    pub(super) fn read_database(&self) -> Result<Reading, String> {
-        let unknown = || format!("{}: neo-go's database was not found", DiskProblem::Unsupported);
+    pub(super) fn read_database(&self) -> Result<Reading, DiskError> {
+        let unknown = || DiskError::Unsupported(Some("neo-go's database was not found".to_owned()));
         let database = self.config()?.database.ok_or_else(unknown)?.below(&self.base);
         let failed = |why: std::io::Error| {
             let path = database.path().display();
@@ -204,7 +204,7 @@ impl Files {
         if !self.is_direct && !database.exists().map_err(failed)? {
             return Err(unknown());
         }
-        database.read().map_err(failed)
+        Ok(database.read().map_err(failed)?)
     }
 
     /// Returns the directory of the node's database, if this host has it. This call blocks.

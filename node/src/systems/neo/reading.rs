@@ -7,7 +7,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 
@@ -15,6 +14,7 @@ use super::message::Key;
 use super::nodes::{LAG_MAX, Tip};
 use super::traffic::Traffic;
 use super::{NeoAdapter, consensus_log};
+use crate::action::DiskError;
 use crate::action::chain::missed_max;
 use crate::action::{LIMIT, MemberReader};
 use crate::host::patience;
@@ -89,8 +89,8 @@ impl MemberReader for NeoAdapter {
         checks
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        let files = self.files.clone().ok_or(DiskProblem::Unsupported.sentence())?;
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        let files = self.files.clone().ok_or(DiskError::Unsupported(None))?;
         blocking::run(move || files.read_database()).await.map_err(|why| why.to_string())?
     }
 }

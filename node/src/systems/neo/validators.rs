@@ -88,12 +88,8 @@ pub(super) fn complete(flags: &Flags, members: &mut [SystemMember]) -> Result<()
             ));
         }
         let p2p = p2p.unwrap_or_else(|| listener(files.p2p.as_deref(), &member.client, is_own));
-        member.set_validator(Validator {
-            config: path,
-            p2p,
-            key,
-            block_window: files.block_window,
-        });
+        member.validator =
+            Some(Validator { config: path, p2p, key, block_window: files.block_window });
     }
     Ok(())
 }

@@ -10,6 +10,7 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 
 use super::wal::{self, WalFiles};
+use crate::action::DiskError;
 use crate::action::MemberReader;
 use crate::probe::{Presence, Probe};
 use crate::profile::SETUP_FILE;
@@ -145,8 +146,8 @@ impl MemberReader for DirectoryReader {
         directories(&self.data_dir).await
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        read(&self.data_dir).await
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        Ok(read(&self.data_dir).await?)
     }
 
     fn replication(&self) -> Option<Replication> {

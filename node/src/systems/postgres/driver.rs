@@ -12,6 +12,7 @@ use quorate_proto::pb::v1::HostCheck;
 use super::server::{Server, State};
 use super::session::Session;
 use super::{ASK, Postgres, disk, forecast};
+use crate::action::DiskError;
 use crate::action::role::AloneSteps;
 use crate::action::{Execution, MemberReader, Order};
 use crate::host::join::join_all;
@@ -74,8 +75,8 @@ impl MemberReader for Postgres {
         disk::directories(&self.data_dir).await
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        disk::read(&self.data_dir).await
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        Ok(disk::read(&self.data_dir).await?)
     }
 
     fn replication(&self) -> Option<data::Replication> {

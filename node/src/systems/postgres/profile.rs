@@ -13,7 +13,6 @@ use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::profile::{Profile, StartCheck};
 use crate::remediations::failover;
-use crate::remediations::table::AgentSettings;
 
 pub(crate) fn profile() -> Profile {
     Profile {
@@ -33,12 +32,7 @@ pub(crate) fn profile() -> Profile {
 }
 
 /// Returns a reader of the data directory, if the member's start command or probe is PostgreSQL's.
-fn reader(
-    site: &Site<'_>,
-    _: Option<Service>,
-    _: &Peers,
-    _: &AgentSettings,
-) -> Option<Arc<dyn MemberReader>> {
+fn reader(site: &Site<'_>, _: Option<Service>, _: &Peers) -> Option<Arc<dyn MemberReader>> {
     let probe = site.probe.own.clone()?;
     let started = site.process.and_then(|process| {
         let added = process.environment.iter().map(|(name, it)| (name.into(), it.into()));

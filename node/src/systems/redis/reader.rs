@@ -15,7 +15,6 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
-use quorate_attest::wording::DiskProblem;
 use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::Mutex;
@@ -25,6 +24,7 @@ use super::info::Info;
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
+use crate::action::DiskError;
 use crate::action::{LIMIT, MemberReader};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
@@ -32,7 +32,6 @@ use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::remediations::table::AgentSettings;
 use crate::transport::{Access, Server};
 
 /// The time between two surveys by a primary without replicas.
@@ -48,7 +47,6 @@ pub(super) fn build(
     site: &Site<'_>,
     service: Option<Service>,
     peers: &Peers,
-    agent: &AgentSettings,
 ) -> Option<Arc<dyn MemberReader>> {
     let own = site.probe.own.as_ref();
     let launch = site.process.map(|process| Launch::new(&process.command, [], None));
@@ -61,8 +59,8 @@ pub(super) fn build(
         peers: peers.clone(),
         service,
         directory: site.gate.directory.clone(),
-        is_guarded: saved::guarded_mark(&agent.data_dir).is_some().into(),
-        state: agent.data_dir.clone(),
+        is_guarded: saved::guarded_mark(site.data_dir).is_some().into(),
+        state: site.data_dir.to_owned(),
         seen: Mutex::default(),
     }))
 }
@@ -163,10 +161,9 @@ impl Reader {
         forks.unwrap_or_default()
     }
 
-    async fn settings(&self) -> Result<(Settings, Launch), String> {
-        let launch =
-            self.service.as_ref().ok_or(DiskProblem::Unsupported.sentence())?.launch().await?;
-        launch.arguments_of(super::PROGRAM).ok_or(DiskProblem::Unsupported.sentence())?;
+    async fn settings(&self) -> Result<(Settings, Launch), DiskError> {
+        let launch = self.service.as_ref().ok_or(DiskError::Unsupported(None))?.launch().await?;
+        launch.arguments_of(super::PROGRAM).ok_or(DiskError::Unsupported(None))?;
         let read = blocking::run(move || Ok((Settings::read(&launch)?, launch))).await;
         read.map_err(|why| why.to_string())?
     }
@@ -252,7 +249,7 @@ impl Reader {
         is_its_own.then(|| Gap::new(history, from, position.saturating_add(PING_BYTES)))
     }
 
-    async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, String> {
+    async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, DiskError> {
         let (settings, launch) = self.settings().await?;
         let mut reading = Reading::default();
         if let Some(path) = self.snapshot_in(folder, (&settings, &launch)) {
@@ -308,7 +305,7 @@ impl MemberReader for Reader {
         Ok(reading)
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
         let mut disk = self.read_stopped(None).await?;
         let (files, state) = (self.files().await, self.state.clone());
         let compared = blocking::run(move || {
@@ -319,14 +316,14 @@ impl MemberReader for Reader {
             }
             disk
         });
-        compared.await.map_err(|why| why.to_string())
+        Ok(compared.await.map_err(|why| why.to_string())?)
     }
 
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
         let Err(why) = self.settings().await else { return Vec::new() };
-        let fix = match DiskProblem::decode(&why) {
-            Some(_) => "start redis-server directly, by a command or unit that the agent knows",
-            None => why.as_str(),
+        let fix = match &why {
+            DiskError::Failed(why) => why.as_str(),
+            _ => "start redis-server directly, by a command or unit that the agent knows",
         };
         let fact = "the agent cannot read Redis's settings, so it guesses a stopped member's role, \
                     and checks neither its disk nor a backup's file names";
@@ -338,7 +335,7 @@ impl MemberReader for Reader {
     }
 
     async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
-        self.read_stopped(Some(folder)).await
+        Ok(self.read_stopped(Some(folder)).await?)
     }
 
     async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {

@@ -13,7 +13,6 @@ use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::stranger;
-use quorate_attest::wording::DiskProblem;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -23,6 +22,7 @@ use super::file_watch::mark_as_foreign;
 use super::known_files::Listing;
 use super::reading::Details;
 use super::settings::Source;
+use crate::action::DiskError;
 use crate::action::DiskOpener;
 use crate::host::OtherData;
 use crate::host::held::{self, HeldFile};
@@ -116,8 +116,7 @@ impl DiskOpener for FileAdapter {
     async fn open_before_start(&self) {
         let is_free = matches!(held::read(&self.here.state), Ok(HeldFile::None));
         let unread = Box::pin(self.read_stopped()).await.err();
-        if is_free && unread.as_deref().and_then(DiskProblem::decode) == Some(DiskProblem::Pending)
-        {
+        if is_free && unread == Some(DiskError::Pending) {
             let mut last = self.disk.take(PATIENCE).await;
             if let Err(why) = Box::pin(self.read_held(&mut last, PATIENCE)).await {
                 tracing::warn!(%why, "cannot read the member's disk before its start");
@@ -146,13 +145,13 @@ impl DiskOpener for FileAdapter {
         *last = Box::pin(self.open(source, deadline, Beside::Gate)).await.ok();
     }
 
-    async fn read_at_gate(&self) -> Result<Reading, String> {
+    async fn read_at_gate(&self) -> Result<Reading, DiskError> {
         self.note_stop(Beside::Gate).await;
         if self.stopped_command().await?.is_none() {
             return Ok(Reading::at(Some(0)));
         }
         let last = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await;
-        let last = last.map_err(|_| DiskProblem::Pending.to_string())?;
+        let last = last.map_err(|_| DiskError::Pending)?;
         let now = self.stamp().await;
         self.reading_in(last.as_ref().filter(|last| last.stamp == now))
     }
@@ -160,9 +159,9 @@ impl DiskOpener for FileAdapter {
 
 impl FileAdapter {
     /// Returns what is known of the disk without running the command for a stopped member.
-    pub(super) async fn read_stopped(&self) -> Result<Reading, String> {
+    pub(super) async fn read_stopped(&self) -> Result<Reading, DiskError> {
         if self.service.is_starting_or_running().await {
-            return Err(DiskProblem::InUse.to_string());
+            return Err(DiskError::InUse(None));
         }
         self.note_stop(Beside::Nothing).await;
         let mut last = self.disk.last.lock().await;
@@ -181,7 +180,7 @@ impl FileAdapter {
         &self,
         last: &mut Option<LastReading>,
         deadline: Duration,
-    ) -> Result<Reading, String> {
+    ) -> Result<Reading, DiskError> {
         let Some(source) = self.stopped_command().await? else { return Ok(Reading::at(Some(0))) };
         let now = self.stamp().await;
         if !last.as_ref().is_some_and(|last| last.answers(now)) {
@@ -214,18 +213,19 @@ impl FileAdapter {
     }
 
     /// Returns the command that reads the disk, or `None` if the disk is known to hold no data.
-    async fn stopped_command(&self) -> Result<Option<&Source>, String> {
+    async fn stopped_command(&self) -> Result<Option<&Source>, DiskError> {
         if !self.has_data().await? {
             if self.agent.data_dir().is_ok() {
                 Box::pin(self.files.emptied()).await;
             }
             return Ok(None);
         }
-        let source =
-            self.here.file.read.stopped.as_ref().ok_or(DiskProblem::Unsupported.sentence())?;
+        let source = self.here.file.read.stopped.as_ref().ok_or(DiskError::Unsupported(None))?;
         // Another user's command, such as a local `doctor`'s, could leave files that the member cannot open.
         if self.agent.data_dir().is_err() {
-            return Err(format!("{}, except by its running agent", DiskProblem::Unsupported));
+            return Err(DiskError::Unsupported(Some(
+                "only its running agent can read it".to_owned(),
+            )));
         }
         Ok(Some(source))
     }
@@ -236,13 +236,13 @@ impl FileAdapter {
         source: &Source,
         deadline: Duration,
         beside: Beside,
-    ) -> Result<LastReading, String> {
+    ) -> Result<LastReading, DiskError> {
         self.ask_for_other_data().await;
         let _no_start = self.exclude_starts(beside).await?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
         if stop.is_cancelled() {
-            return Err(DiskProblem::InUse.to_string());
+            return Err(DiskError::InUse(None));
         }
         self.note_stop(beside).await;
         let (result, fault) = match result {
@@ -276,11 +276,11 @@ impl FileAdapter {
     }
 
     /// Completes the command's result with what the agent knows of the history.
-    fn reading_in(&self, last: Option<&LastReading>) -> Result<Reading, String> {
-        let last = last.ok_or(DiskProblem::Pending.sentence())?;
+    fn reading_in(&self, last: Option<&LastReading>) -> Result<Reading, DiskError> {
+        let last = last.ok_or(DiskError::Pending)?;
         let mut reading = last.result.clone()?;
         if reading.position.is_none() {
-            return Err("the command for a stopped member printed no position".to_owned());
+            return Err("the command for a stopped member printed no position".to_owned().into());
         }
         self.ids.recognise(&mut reading);
         last.fault.iter().for_each(|fault| mark_as_foreign(&mut reading, fault));
@@ -294,13 +294,14 @@ impl FileAdapter {
     }
 
     /// Takes the gates' lock, and checks that nothing of the member runs.
-    async fn exclude_starts(&self, beside: Beside) -> Result<std::fs::File, String> {
+    async fn exclude_starts(&self, beside: Beside) -> Result<std::fs::File, DiskError> {
         let wait = Wait::at_most(POLL * 10, POLL);
         let lock = loop {
             match held::exclude_starts(&self.here.state) {
                 Ok(Some(lock)) => break lock,
-                Ok(None) => wait.again_or(DiskProblem::InUse.sentence()).await?,
-                Err(why) => return Err(format!("cannot lock the gate: {why}")),
+                Ok(None) if wait.again().await => {}
+                Ok(None) => return Err(DiskError::InUse(None)),
+                Err(why) => return Err(format!("cannot lock the gate: {why}").into()),
             }
         };
         kill_orphans(&self.reading_id());
@@ -309,13 +310,9 @@ impl FileAdapter {
             Beside::Gate => self.service.running().await?.is_some_and(|run| !run.is_at_gate()),
         };
         if is_in_use {
-            return Err(DiskProblem::InUse.to_string());
+            return Err(DiskError::InUse(None));
         }
-        self.service
-            .remains
-            .check()
-            .await
-            .map_err(|why| format!("{}: {why}", DiskProblem::InUse))?;
+        self.service.remains.check().await.map_err(|why| DiskError::InUse(Some(why)))?;
         Ok(lock)
     }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind};
-use quorate_attest::wording::DiskProblem;
 
 use super::METHOD;
 use super::adapter::{FileAdapter, witness_of};
 use super::installation::ASK;
 use super::script::SHELL;
 use super::settings::Probe;
+use crate::action::DiskError;
 use crate::action::role::Starts as _;
 use crate::action::{Action, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::program::Program;
@@ -175,21 +175,20 @@ impl FileAdapter {
             Ok(reading) => return Ok((reading, "disk")),
             Err(why) => why,
         };
-        let problem = DiskProblem::decode(&why);
-        let next = match problem {
-            Some(DiskProblem::Pending) => {
+        let next = match &why {
+            DiskError::Pending => {
                 "its disk has not been read; end any work on its files, and propose this again"
             }
-            Some(DiskProblem::InUse) => "stop it, so that its disk can be read",
-            Some(DiskProblem::Unsupported) => "start it, or add [read] stopped_position",
-            _ => {
+            DiskError::InUse(_) => "stop it, so that its disk can be read",
+            DiskError::Unsupported(_) => "start it, or add [read] stopped_position",
+            DiskError::Failed(why) => {
                 return Err(format!(
                     "cannot read the disk of {member}: {why}; if it is damaged, choose another survivor"
                 ));
             }
         };
         // An unread disk holds data now, even if it was empty at the last reading.
-        let least = u64::from(problem == Some(DiskProblem::Pending));
+        let least = u64::from(why == DiskError::Pending);
         let last = self.lineage.last().filter(|last| last.position >= Some(least));
         last.map(|last| (last, MEMORY))
             .ok_or_else(|| format!("cannot read {member}: {unread}; {next}"))

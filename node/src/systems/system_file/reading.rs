@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::Start;
 use quorate_attest::reading::health::{Peer, Trouble};
 use quorate_attest::reading::{Reading, Role};
-use quorate_attest::wording::DiskProblem;
 use quorate_attest::{mutant, terminal};
 use quorate_proto::pb::v1::HostCheck;
 use tokio_util::sync::CancellationToken;
@@ -25,6 +25,7 @@ use super::placeholder::edits;
 use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
+use crate::action::DiskError;
 use crate::action::{DiskOpener, MemberReader};
 use crate::host::OtherData;
 use crate::host::join::join_all;
@@ -162,7 +163,7 @@ impl MemberReader for FileAdapter {
         self.here.check_backup(&self.values(), &files).await
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
         self.read_stopped().await
     }
 
@@ -173,7 +174,7 @@ impl MemberReader for FileAdapter {
     async fn was_started(&self) -> Option<bool> {
         // Only a disk with data stays unread. Without `has_data`, that may be a package's files.
         self.here.file.has_data.as_ref()?;
-        let is_unread = self.lineage.last()?.disk_problem() == Some(DiskProblem::Pending);
+        let is_unread = self.lineage.last()?.known_problem() == Some(ReadingProblem::Pending);
         (is_unread && self.has_data().await == Ok(true)).then_some(true)
     }
 

@@ -47,11 +47,14 @@ pub(super) struct AdapterFindings {
 }
 
 async fn look(adapter: &dyn Adapter, kind: Kind) -> AdapterFindings {
-    let found = patience::timeout(LOOK, adapter.find(kind, LOOK)).await;
+    let Some(detector) = adapter.roles().detector else {
+        return AdapterFindings { kind, findings: Vec::new(), takes_part: false };
+    };
+    let found = patience::timeout(LOOK, detector.find(kind, LOOK)).await;
     let findings = found.unwrap_or_default();
     let takes_part = match findings.first() {
         Some(stall) if kind == Kind::ForceViewChange => {
-            patience::timeout(LOOK, adapter.takes_part(stall, LOOK)).await.unwrap_or_default()
+            patience::timeout(LOOK, detector.takes_part(stall, LOOK)).await.unwrap_or_default()
         }
         Some(_) | None => false,
     };

@@ -5,7 +5,6 @@ use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::reading::IDLE_FACT;
-use quorate_attest::remediation::Kind;
 use quorate_attest::start::{STOPPED_BY_HAND_FACT, UNSTARTED_FACT};
 use quorate_attest::watch::{HOST_FACT, HostMode};
 use tokio::sync::mpsc;
@@ -29,15 +28,16 @@ impl Monitor {
         reading: Reading,
         tell: &mpsc::Sender<CallResult>,
     ) {
-        let Ok(adapter) = self.adapters.of(Kind::Restart) else { return };
+        let Some(member) = self.adapters.member_control() else { return };
         if reading == Reading::Up {
-            adapter.note_answer();
+            member.note_answer();
             state.is_starting = false;
             return;
         }
-        let tell = tell.clone();
+        let (tell, adapters) = (tell.clone(), self.adapters.clone());
         beside(async move {
-            let _stopped = tell.send(CallResult::Starting(adapter.is_starting().await)).await;
+            let _stopped =
+                tell.send(CallResult::Starting(adapters.is_member_starting().await)).await;
         });
     }
 

@@ -64,8 +64,9 @@ impl Monitor {
         voters.next = None;
         let tell = tell.clone();
         beside(async move {
+            let Some(cluster) = adapter.roles().cluster else { return };
             let reading =
-                patience::timeout(DEADLINE * 2, adapter.voters_outside(&members, DEADLINE));
+                patience::timeout(DEADLINE * 2, cluster.voters_outside(&members, DEADLINE));
             let works = reading.await.unwrap_or_default();
             let _stopped = tell.send(CallResult::Voters(works)).await;
         });

@@ -107,8 +107,9 @@ pub(crate) async fn proven_by_adapter(
 ) -> Result<String, String> {
     let Proposal { cluster, target, .. } = proposal;
     let mut why = format!("its adapter verifies no evidence against {target}");
+    let Some(bans) = adapter.roles().bans else { return Err(why) };
     for digest in &proposal.evidence {
-        let evidence = adapter.evidence(action, std::slice::from_ref(digest), within).await;
+        let evidence = bans.evidence(action, std::slice::from_ref(digest), within).await;
         tracing::debug!(proposal = %proposal.id(), held = ?evidence.held, fact = evidence.fact, "evidence");
         if !evidence.holds() {
             continue;

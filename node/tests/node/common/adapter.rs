@@ -59,7 +59,20 @@ pub(crate) fn beside(
     let verify = Duration::from_secs(120);
     let (cluster, member) = (&cluster, &member);
     let gate = &GateConfig::default();
-    let site = Site { cluster, member, file, probe: &probe, process, verify, gate, permits };
+    let site = Site {
+        cluster,
+        member,
+        file,
+        probe: &probe,
+        process,
+        verify,
+        gate,
+        permits,
+        data_dir: Path::new("/data"),
+        execute: Duration::from_secs(60),
+        charter: None,
+        validator_keys: None,
+    };
     let built = adapters::build(&site, &tables(toml)).expect("the table is good");
     built.of(kind).expect("it carries the kind out")
 }

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::Word;
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
+use quorate_node::action::role::{Bans, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
@@ -117,6 +119,22 @@ fn before(prepared: &Prepared) -> usize {
 }
 
 #[async_trait]
+impl Bans for Target {
+    async fn evidence(&self, _: &Action, named: &[Digest], _: Duration) -> Precondition {
+        let held = if named.contains(&Digest::of(FORGED)) {
+            ConditionResult::Yes
+        } else {
+            ConditionResult::No
+        };
+        Precondition { name: "evidence".into(), held, fact: "the forged event".into() }
+    }
+
+    async fn listed(&self, _: &[Word], _: Duration) -> Result<Vec<Word>, String> {
+        Ok(Vec::new())
+    }
+}
+
+#[async_trait]
 impl Adapter for Target {
     fn describe(&self) -> Description {
         let kinds =
@@ -125,13 +143,8 @@ impl Adapter for Target {
         Description { system: "counter".into(), kinds, judges, gaps: Vec::new() }
     }
 
-    async fn evidence(&self, _: &Action, named: &[Digest], _: Duration) -> Precondition {
-        let held = if named.contains(&Digest::of(FORGED)) {
-            ConditionResult::Yes
-        } else {
-            ConditionResult::No
-        };
-        Precondition { name: "evidence".into(), held, fact: "the forged event".into() }
+    fn roles(&self) -> Roles<'_> {
+        Roles { bans: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

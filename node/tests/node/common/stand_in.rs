@@ -5,11 +5,13 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe, Report};
+use quorate_attest::id::MemberId;
 use quorate_attest::id::{ClusterId, Digest, Nonce, ProposalId, Word};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
+use quorate_node::log::quorum::Sightings;
 use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
@@ -208,7 +210,7 @@ impl Quorum for StandIn {
         Ok(ProposalId(Digest::of(evidence)))
     }
 
-    async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
-        Ok(self.answer().await?.facts.clone())
+    async fn sightings(&self, _: &ClusterId, _: &[MemberId]) -> Result<Sightings, Asked> {
+        Ok(Sightings { facts: self.answer().await?.facts.clone(), ..Sightings::default() })
     }
 }

@@ -45,7 +45,10 @@ pub(super) async fn store(relay: &SharedRelay, events: &[Value]) {
 
 /// Waits until the adapter finds anything, and returns its only finding.
 pub(super) async fn await_finding(adapter: &dyn Adapter) -> Finding {
-    let look = async || Some(adapter.find(Kind::BanPeer, SOON).await).filter(|it| !it.is_empty());
+    let look = async || {
+        Some(adapter.roles().detector.expect("a detector").find(Kind::BanPeer, SOON).await)
+            .filter(|it| !it.is_empty())
+    };
     let mut found = wait::until("a finding", WITHIN, look).await;
     assert_eq!(found.len(), 1, "{found:?}");
     found.remove(0)
@@ -72,7 +75,13 @@ impl Observer {
     /// Returns the verdict on a proposal to ban the key of `seed`.
     async fn verdict(&self, seed: u8) -> (ConditionResult, String) {
         let ban = action(Kind::BanPeer, &target(seed));
-        let evidence = self.adapter.evidence(&ban, &[Digest::of(b"elsewhere")], SOON).await;
+        let evidence = self
+            .adapter
+            .roles()
+            .bans
+            .expect("a ban list")
+            .evidence(&ban, &[Digest::of(b"elsewhere")], SOON)
+            .await;
         (evidence.held, evidence.fact)
     }
 
@@ -185,7 +194,8 @@ async fn a_finding_stays_the_same_while_the_flood_goes_on() {
     let events = [burst(FLOODER, later, EVENTS), burst(MARKER, later, EVENTS)].concat();
     observer.relay.lock().await.fixed_answer = Some(events);
     let look = async || {
-        Some(observer.adapter.find(Kind::BanPeer, SOON).await).filter(|found| found.len() == 2)
+        Some(observer.adapter.roles().detector.expect("a detector").find(Kind::BanPeer, SOON).await)
+            .filter(|found| found.len() == 2)
     };
     let found = wait::until("the next measurement", WITHIN, look).await;
     assert!(found.contains(&first), "{first:?} is not in {found:?}");

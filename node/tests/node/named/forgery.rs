@@ -60,7 +60,8 @@ async fn site() -> Site {
 impl Site {
     async fn held(&self, accused: u8, named: &[Digest]) -> (ConditionResult, String) {
         let ban = action(Kind::BanPeer, &format!("pubkey:{}", public(accused)));
-        let evidence = self.adapter.evidence(&ban, named, SOON).await;
+        let evidence =
+            self.adapter.roles().bans.expect("a ban list").evidence(&ban, named, SOON).await;
         (evidence.held, evidence.fact)
     }
 
@@ -141,14 +142,25 @@ async fn a_file_that_is_left_behind_is_not_found_again_but_stays_evidence() {
     let (adapter, _list, _keys) = super::nostream::nip86(ADMIN, &table).await;
     let path = directory.path().join(format!("{}.json", forged["id"].as_str().expect("an id")));
     std::fs::write(&path, forged.to_string()).expect("write");
-    let found = adapter.find(Kind::BanPeer, SOON).await;
+    let found = adapter.roles().detector.expect("a detector").find(Kind::BanPeer, SOON).await;
     assert_eq!(found.len(), 1);
     let yesterday = std::time::SystemTime::now() - std::time::Duration::from_secs(24 * 60 * 60);
     let file = std::fs::File::options().write(true).open(&path).expect("the file");
     file.set_modified(yesterday).expect("its time");
-    assert!(adapter.find(Kind::BanPeer, SOON).await.is_empty());
+    assert!(
+        adapter.roles().detector.expect("a detector").find(Kind::BanPeer, SOON).await.is_empty()
+    );
     let ban = action(Kind::BanPeer, found[0].target.as_str());
-    assert_eq!(adapter.evidence(&ban, &found[0].evidence, SOON).await.held, ConditionResult::Yes);
+    assert_eq!(
+        adapter
+            .roles()
+            .bans
+            .expect("a ban list")
+            .evidence(&ban, &found[0].evidence, SOON)
+            .await
+            .held,
+        ConditionResult::Yes
+    );
 }
 
 #[tokio::test]
@@ -161,10 +173,19 @@ async fn a_forgery_is_still_found_and_verified_beside_flood_detection() {
     let file = directory.path().join(format!("{}.json", forged["id"].as_str().expect("an id")));
     std::fs::write(file, forged.to_string()).expect("write");
 
-    let found = adapter.find(Kind::BanPeer, SOON).await;
+    let found = adapter.roles().detector.expect("a detector").find(Kind::BanPeer, SOON).await;
     assert_eq!(Vec::from_iter(found.iter().map(|it| it.signal.as_str())), ["forged-event"]);
     let ban = action(Kind::BanPeer, found[0].target.as_str());
-    assert_eq!(adapter.evidence(&ban, &found[0].evidence, SOON).await.held, ConditionResult::Yes);
+    assert_eq!(
+        adapter
+            .roles()
+            .bans
+            .expect("a ban list")
+            .evidence(&ban, &found[0].evidence, SOON)
+            .await
+            .held,
+        ConditionResult::Yes
+    );
 }
 
 #[tokio::test]

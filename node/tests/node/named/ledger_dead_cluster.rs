@@ -197,6 +197,10 @@ pub(crate) fn all_built(
         verify: Duration::from_secs(120),
         gate: &gate,
         permits,
+        data_dir: Path::new("/data"),
+        execute: Duration::from_secs(60),
+        charter: None,
+        validator_keys: None,
     };
     adapters::build(&site, &tables(table)).map_err(|refused| refused.to_string())
 }

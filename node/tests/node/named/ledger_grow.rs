@@ -39,7 +39,12 @@ fn rejoin(dead: &DeadCluster) -> (Arc<dyn Adapter>, Action) {
     let directory = format!("directory {}", dead.third.data.display());
     let params = [&directory, "host host-7", "member n3", "method join"];
     let adapter = dead.beside("n3", &Permits::default(), "");
-    let joiner = adapter.joiner(&GateConfig::default()).expect("it joins");
+    let joiner = adapter
+        .roles()
+        .cluster
+        .expect("its cluster")
+        .joiner(&GateConfig::default())
+        .expect("it joins");
     (joiner, action_with(Kind::Readmit, "member:n3", &params))
 }
 
@@ -187,7 +192,7 @@ async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_le
     let (survivor, action) = (dead.beside("n1", &Permits::default(), ""), dead.reseat());
     let plan = plan_of(&"inferadb-ledger".parse().expect("a name"), &action);
     let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
-    assert_eq!((preflight.position, survivor.position(SOON).await), (Some(45), Some(45)));
+    assert_eq!((preflight.position, survivor.roles().position(SOON).await), (Some(45), Some(45)));
     for words in ["catch up on 45 blocks", "n3 had 2 more blocks of vault 1/10"] {
         assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
     }
@@ -206,10 +211,10 @@ async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
     dead.world.lock().await.empty(1);
     let survivor = dead.beside("n1", &Permits::default(), "");
     assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
-    assert_eq!(survivor.position(SOON).await, None);
+    assert_eq!(survivor.roles().position(SOON).await, None);
     write_to_every_vault(&dead, 1).await;
     assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
-    assert_eq!(survivor.position(SOON).await, None);
+    assert_eq!(survivor.roles().position(SOON).await, None);
 }
 
 const PROCESS: &str = "[probe]\naddress = \"command:///bin/false\"\n\
@@ -234,7 +239,14 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     assert_eq!(done.answer, Answer::RefusedPrecondition);
     assert!(done.detail.contains("rejoin member:n1"), "{done:?}");
 
-    let judge = adapters.of(Kind::AddMember).expect("a ledger").restart_judge().expect("a judge");
+    let judge = adapters
+        .of(Kind::AddMember)
+        .expect("a ledger")
+        .roles()
+        .cluster
+        .expect("its cluster")
+        .restart_judge()
+        .expect("a judge");
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Effective);
     dead.world.lock().await.empty(1);
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Harmful);
@@ -305,7 +317,7 @@ async fn only_a_disk_without_data_has_a_position() {
     let adapter = dead.beside("n1", &Permits::default(), "");
     let reader = adapter.roles().reader.expect("a reader");
     let refused = reader.read_disk(SOON).await.expect_err("it holds data");
-    assert!(refused.contains("only a start"), "{refused}");
+    assert!(refused.to_string().contains("only a start"), "{refused}");
     let data = dead.base.path().join("fresh");
     std::fs::create_dir(&data).expect("a directory");
     std::fs::write(data.join("node_id"), "7").expect("a file");

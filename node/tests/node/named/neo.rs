@@ -235,7 +235,9 @@ async fn a_stalled_validator_behind_a_wrapper_gets_one_signal() {
 /// nothing stalls, there is nothing to find.
 #[tokio::test]
 async fn a_stall_finding_names_its_height_if_this_validator_may_end_it() {
-    let found = async |site: &Site, kind| site.adapter.find(kind, SOON).await;
+    let found = async |site: &Site, kind| {
+        site.adapter.roles().detector.expect("a detector").find(kind, SOON).await
+    };
     let site = told(r#"{"committed":false}"#).await;
     let stalls = found(&site, Kind::ForceViewChange).await;
     let targets: Vec<&str> = stalls.iter().map(|stall| stall.target.as_str()).collect();
@@ -254,9 +256,26 @@ async fn a_stall_finding_names_its_height_if_this_validator_may_end_it() {
 #[tokio::test]
 async fn an_old_block_that_has_just_arrived_is_no_stall() {
     let site = site("committed = [\"/bin/echo\", '{\"committed\":false}']\nstall_ms = 59000").await;
-    assert_eq!(site.adapter.find(Kind::ForceViewChange, SOON).await.len(), N);
+    assert_eq!(
+        site.adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ForceViewChange, SOON)
+            .await
+            .len(),
+        N
+    );
     fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
-    assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+    assert!(
+        site.adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ForceViewChange, SOON)
+            .await
+            .is_empty()
+    );
 }
 
 #[tokio::test]
@@ -269,7 +288,16 @@ async fn a_stall_is_timed_by_the_agents_clock_whatever_the_date_of_the_block() {
         site.hear([Some(HEIGHT + 1); 3], Some(HEIGHT + 1));
         let chain = site.adapter.roles().chain.expect("a chain");
         for is_stall in [false, true] {
-            assert_eq!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty(), !is_stall);
+            assert_eq!(
+                site.adapter
+                    .roles()
+                    .detector
+                    .expect("a detector")
+                    .find(Kind::ForceViewChange, SOON)
+                    .await
+                    .is_empty(),
+                !is_stall
+            );
             let state = chain.state(SOON).await.expect("a state");
             assert_eq!(Some(state.age) >= state.overdue_at, is_stall, "{state:?}");
             watch_for_a_minute(&site).await;
@@ -303,7 +331,15 @@ async fn a_view_change_needs_another_validators_height() {
     let unmet = prepared.unmet().expect("it may be behind");
     assert_eq!((unmet.name.as_str(), unmet.held), ("height-compared", ConditionResult::Unknown));
     assert!(unmet.fact.contains("start or upgrade their agents"), "{unmet:?}");
-    assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+    assert!(
+        site.adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ForceViewChange, SOON)
+            .await
+            .is_empty()
+    );
 
     // The agents of n3 and n4 are too old to sign readings.
     for (height, wanted) in [(HEIGHT + 1, Some("height-compared")), (HEIGHT, None)] {
@@ -320,7 +356,8 @@ async fn a_validator_that_is_ahead_is_neither_stalled_nor_a_candidate() {
     let site = told(r#"{"committed":false}"#).await;
     let (level, ahead) = (Some(HEIGHT), Some(HEIGHT + 1));
     site.hear([level, level, ahead], level);
-    let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+    let found =
+        site.adapter.roles().detector.expect("a detector").find(Kind::ForceViewChange, SOON).await;
     let targets: Vec<&str> = found.iter().map(|stall| stall.target.as_str()).collect();
     assert_eq!(targets, ["member:n2", "member:n1", "member:n3"]);
 
@@ -612,7 +649,8 @@ async fn a_node_without_peers_is_detected_despite_a_healthy_status_page() {
     }
     assert_eq!(site.readyz.read(SOON).await, Reading::Up, "the naive answer");
     let reset = action(Kind::ResetPeers, "member:n1");
-    let found = site.adapter.find(Kind::ResetPeers, SOON).await;
+    let found =
+        site.adapter.roles().detector.expect("a detector").find(Kind::ResetPeers, SOON).await;
     let found: Vec<_> = found.iter().map(|found| (found.signal.as_str(), &found.target)).collect();
     assert_eq!(found, [("no-peers", &reset.target)]);
     let prepared = try_prepare(&*site.adapter, &reset).await.expect("prepared");
@@ -640,7 +678,16 @@ async fn a_node_without_peers_is_judged_by_the_others_too() {
         prepared.unmet().map(|unmet| (unmet.name.clone(), unmet.held))
     };
     assert_eq!(judged("n2").await, Some(("no-peers".into(), ConditionResult::No)));
-    assert!(site.adapter.find(Kind::ResetPeers, SOON).await.is_empty(), "it has peers");
+    assert!(
+        site.adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ResetPeers, SOON)
+            .await
+            .is_empty(),
+        "it has peers"
+    );
     site.hear([None, Some(HEIGHT), Some(HEIGHT)], Some(HEIGHT));
     assert_eq!(judged("n2").await, Some(("no-peers".into(), ConditionResult::Unknown)));
     site.net.lock().await.is_alone = true;
@@ -757,11 +804,20 @@ async fn without_a_listener_the_log_tells_the_kind_of_stall_and_what_is_done() {
         let state = chain.state(SOON).await.expect("a state");
         let explained = chain.explain_stall(&state, SOON).await;
         assert!(explained.contains(explanation), "{explanation:?} is missing in {explained:?}");
-        let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+        let found = site
+            .adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ForceViewChange, SOON)
+            .await;
         let targets: Vec<&str> = found.iter().map(|it| it.target.as_str()).collect();
         assert_eq!(targets.join(" ").replace("member:", ""), candidates, "{explained}");
         if let Some(first) = found.first() {
-            assert_eq!(site.adapter.takes_part(first, SOON).await, log == SPLIT);
+            assert_eq!(
+                site.adapter.roles().detector.expect("a detector").takes_part(first, SOON).await,
+                log == SPLIT
+            );
         }
     }
 }
@@ -786,7 +842,15 @@ async fn a_validator_that_only_watches_is_out_and_gets_no_view_change() {
         let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
         assert_eq!(prepared.unmet().is_some_and(|it| it.name == "validator-key"), lacks_key);
         if lacks_key {
-            assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+            assert!(
+                site.adapter
+                    .roles()
+                    .detector
+                    .expect("a detector")
+                    .find(Kind::ForceViewChange, SOON)
+                    .await
+                    .is_empty()
+            );
         }
     }
 }
@@ -826,7 +890,13 @@ async fn the_stall_threshold_allows_for_an_idle_chain() {
         let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
         let unmet = prepared.unmet().map(|unmet| (unmet.name.as_str(), unmet.held));
         assert_eq!(unmet, wanted.map(|held| ("height-unchanged", held)), "{setting}");
-        let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+        let found = site
+            .adapter
+            .roles()
+            .detector
+            .expect("a detector")
+            .find(Kind::ForceViewChange, SOON)
+            .await;
         assert_eq!(found.is_empty(), wanted.is_some(), "{setting}");
     }
 }

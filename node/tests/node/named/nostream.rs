@@ -343,7 +343,10 @@ async fn one_reading_of_the_list_tells_which_bans_it_lacks() {
     let site = site().await;
     site.nostream.lock().await.list = BTreeSet::from([public(OTHER)]);
     let targets = [BANNED, OTHER].map(|seed| target(seed).parse().expect("a word"));
-    assert_eq!(site.adapter.listed(&targets, SOON).await, Ok(targets[1..].to_vec()));
+    assert_eq!(
+        site.adapter.roles().bans.expect("a ban list").listed(&targets, SOON).await,
+        Ok(targets[1..].to_vec())
+    );
 }
 
 #[tokio::test]

@@ -295,17 +295,26 @@ async fn a_unit_is_reported_stopped_only_once_it_has_no_process() {
     let site = site().await;
     site.unit.start();
     site.unit.denies.store(true, SeqCst);
-    let denied = site.adapter.stop_member(SOON).await;
+    let denied = site.adapter.roles().member.expect("its member").stop_member(SOON).await;
     assert!(matches!(denied, Halted::Unknown(_)), "{denied:?}");
     site.unit.denies.store(false, SeqCst);
     site.unit.stuck.store(true, SeqCst);
-    let queued = site.adapter.stop_member(Duration::from_millis(300)).await;
+    let queued = site
+        .adapter
+        .roles()
+        .member
+        .expect("its member")
+        .stop_member(Duration::from_millis(300))
+        .await;
     assert!(matches!(queued, Halted::Runs(_)), "{queued:?}");
     site.unit.stuck.store(false, SeqCst);
-    assert_eq!(site.adapter.stop_member(SOON).await, Halted::Stopped);
+    assert_eq!(
+        site.adapter.roles().member.expect("its member").stop_member(SOON).await,
+        Halted::Stopped
+    );
     let jobs = site.unit.jobs.load(SeqCst);
     // It may have been started by hand since: an inactive unit says nothing of that.
-    let inactive = site.adapter.stop_member(SOON).await;
+    let inactive = site.adapter.roles().member.expect("its member").stop_member(SOON).await;
     assert!(matches!(inactive, Halted::Ended(_)), "{inactive:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), jobs, "what has stopped is not stopped again");
 }
@@ -315,7 +324,10 @@ async fn a_unit_is_stopped_although_its_manager_takes_seconds_to_answer() {
     let site = site().await;
     site.unit.start();
     site.unit.permits_in.store(4_000, SeqCst);
-    assert_eq!(site.adapter.stop_member(Duration::from_secs(60)).await, Halted::Stopped);
+    assert_eq!(
+        site.adapter.roles().member.expect("its member").stop_member(Duration::from_secs(60)).await,
+        Halted::Stopped
+    );
 }
 
 #[tokio::test]
@@ -505,5 +517,8 @@ async fn etcd_whose_exec_start_has_no_gate_is_not_stopped() {
     let config = quorate_node::Config::load(&gate.directory.path().join("agent.toml"));
     let adapters = config.expect("it is valid").adapters(&gate.permits).expect("its adapters");
     let restarter = adapters.of(Kind::Restart).expect("systemd's");
-    assert_eq!(restarter.stop_member(SOON).await, Halted::Stopped);
+    assert_eq!(
+        restarter.roles().member.expect("its member").stop_member(SOON).await,
+        Halted::Stopped
+    );
 }

@@ -9,6 +9,7 @@ pub mod declared;
 mod divergence;
 pub mod health;
 mod note;
+mod problem;
 mod report;
 pub mod roster;
 mod verdict;
@@ -20,13 +21,13 @@ use std::str::FromStr;
 pub use self::alarm::{Alarm, AlarmKind, AlarmSubject, ClusterAlarm};
 pub use self::cluster::ClusterReadings;
 pub use self::note::{FRESH, ReadingNote, Source};
+pub use self::problem::ReadingProblem;
 pub use self::report::{ClusterReport, HaltReport, MemberReport, Seat};
 pub use self::verdict::Concern;
 pub use self::verdict::{Cause, ServiceState, Verdict};
 use crate::id::Word;
 use crate::preflight::Loss;
 use crate::text::{UnknownWord, words};
-use crate::wording::DiskProblem;
 
 /// The key of the fact `idle <member>`: the agent's own member answers, but does not participate.
 pub const IDLE_FACT: &str = "idle";
@@ -152,9 +153,9 @@ impl Reading {
         Self { position, ..Self::default() }
     }
 
-    /// Returns the reason why the member's disk gave no reading, if the problem states one.
-    pub fn disk_problem(&self) -> Option<DiskProblem> {
-        DiskProblem::decode(self.problem.as_deref()?)
+    /// Returns its problem, if programs act on that one.
+    pub fn known_problem(&self) -> Option<ReadingProblem> {
+        ReadingProblem::decode(self.problem.as_deref()?)
     }
 
     /// Returns how far this data is ahead of `kept`, and so lost if only `kept` remains.

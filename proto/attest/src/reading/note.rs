@@ -7,9 +7,9 @@ use crate::id::{ClusterId, KeyName, MemberId, Origin};
 use crate::log_time::{LogTime, Span};
 use crate::position::Position;
 use crate::preflight::{PROSE_BYTES_MAX, printable};
+use crate::reading::ReadingProblem;
 use crate::signed::Signed;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless, words};
-use crate::wording::DiskProblem;
 
 /// The age up to which a reading describes the present. Agents renew theirs within 7 s.
 pub const FRESH: Span = Span::from_secs(15);
@@ -99,7 +99,7 @@ impl ReadingNote {
 
     /// Returns whether the member is stopped, on a disk that has been read or has yet to be.
     pub fn is_stopped(&self) -> bool {
-        self.source == Source::Disk || self.reading.disk_problem() == Some(DiskProblem::Pending)
+        self.source == Source::Disk || self.reading.known_problem() == Some(ReadingProblem::Pending)
     }
 
     /// Returns whether its agent still renewed it shortly before `now`.

@@ -1,5 +1,6 @@
 //! The steps for a member that answers its probe, but has no part in a cluster that works without it.
 
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::remediation::Kind;
 use quorate_attest::wording;
 
@@ -32,7 +33,9 @@ impl ClusterState {
             return vec![keep_data(member)];
         }
         let open = self.proposed_for(Kind::Readmit, member);
-        if let Some(problem) = member.problem().filter(|problem| wording::is_not_added(problem))
+        if let Some(problem) = member
+            .problem()
+            .filter(|problem| ReadingProblem::decode(problem) == Some(ReadingProblem::NotAdded))
             && open.is_none()
         {
             return vec![look_again(

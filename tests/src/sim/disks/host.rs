@@ -2,9 +2,9 @@
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::KnownData;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
-use quorate_attest::wording::DiskProblem;
 
 /// A copy of the data. Unless it is foreign, it holds the cluster's first `position` writes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -81,7 +81,7 @@ impl Host {
             Source::Running
         };
         if source == Source::Disk && self.disk.position == 0 {
-            self.keep_last_reading(now, DiskProblem::DataGone.to_string());
+            self.keep_last_reading(now, ReadingProblem::DataGone.to_string());
         } else {
             (self.note.source, self.note.reading) = (source, reading);
             (self.note.observed, self.note.measured) = (now, now);

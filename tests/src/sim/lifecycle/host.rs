@@ -240,7 +240,12 @@ pub(super) fn ask_gate(world: &World, host: &Host, means: gate::Means) -> Result
 struct Peers(BTreeMap<KeyName, View>);
 
 impl PeerAgents for Peers {
-    fn ask(&self, agents: &[KeyName], _: &StatementRequest) -> Vec<Result<StatementReply, String>> {
+    fn ask(
+        &self,
+        _: &Charter,
+        agents: &[KeyName],
+        _: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>> {
         agents.iter().map(|_| Err("none is given".to_owned())).collect()
     }
 

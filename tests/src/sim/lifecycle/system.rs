@@ -11,6 +11,7 @@ use quorate_attest::history::Readmitted;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
+use quorate_node::action::role::{MemberControl, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
@@ -100,8 +101,8 @@ impl Adapter for System {
         Verdict { effect, after: witness("after"), difference: "as executed".into() }
     }
 
-    async fn stop_member(&self, _: Duration) -> Halted {
-        self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped)
+    fn roles(&self) -> Roles<'_> {
+        Roles { member: Some(self), ..Roles::default() }
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
@@ -196,4 +197,17 @@ fn start_alone(world: &World, host: &Host, permits: &Permits, token: FencingToke
         return Err("it has crashed".to_owned());
     }
     Ok(())
+}
+
+#[async_trait]
+impl MemberControl for System {
+    fn note_answer(&self) {}
+
+    async fn is_starting(&self) -> bool {
+        false
+    }
+
+    async fn stop_member(&self, _: Duration) -> Halted {
+        self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped)
+    }
 }

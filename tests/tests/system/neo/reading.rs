@@ -120,7 +120,7 @@ async fn a_killed_validator_is_read_from_leveldb_and_from_boltdb() {
             fs::write(file, &bytes[..bytes.len().min(64)]).expect("it is cut");
         }
         let cut = reader.read_disk(TIMEOUT).await;
-        assert!(cut.as_ref().is_err_and(|why| why.contains("cannot read")), "{cut:?}");
+        assert!(cut.as_ref().is_err_and(|why| why.to_string().contains("cannot read")), "{cut:?}");
         fs::rename(&path, path.with_extension("gone")).expect("it is moved");
         assert_eq!(reader.read_disk(TIMEOUT).await.expect("a reading").position, Some(0));
     }

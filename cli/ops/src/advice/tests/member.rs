@@ -18,11 +18,11 @@
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{Finding, KnownData, Mark};
 use quorate_attest::reading::health::{Health, Peer, Trouble};
 use quorate_attest::reading::{IDLE_FACT, Reading, ReadingNote, Role, Source};
 use quorate_attest::start::{FENCED_FACT, STARTING_FACT, STOPPED_FACT};
-use quorate_attest::wording::{DiskProblem, NOT_ADDED};
 use quorate_proto::pb::v1::{AgentState, Fact, MemberState, MemberStatus};
 use quorate_proto::planner::Answers;
 use quorate_world::{CLUSTER, NETWORK};
@@ -146,13 +146,15 @@ fn set_reading(note: &mut ReadingNote, word: &str) -> Option<()> {
         "read" => set(Source::Running, None, None),
         "serves" => set(Source::Running, Some(true), None),
         "out" | "idle" => set(Source::Running, Some(false), None),
-        "not-added" => set(Source::Running, Some(false), Some(format!("{NOT_ADDED}; add it"))),
+        "not-added" => {
+            set(Source::Running, Some(false), Some(format!("{}; add it", ReadingProblem::NotAdded)))
+        }
         "no-answer" => set(Source::Memory, None, Some("it did not answer in time".to_owned())),
         "disk" => set(Source::Disk, Some(false), None),
-        "pending" => set(Source::Memory, Some(false), Some(DiskProblem::Pending.to_string())),
-        "data-gone" => set(Source::Memory, Some(false), Some(DiskProblem::DataGone.to_string())),
+        "pending" => set(Source::Memory, Some(false), Some(ReadingProblem::Pending.to_string())),
+        "data-gone" => set(Source::Memory, Some(false), Some(ReadingProblem::DataGone.to_string())),
         "unreadable" => {
-            let problem = format!("{}: no node id", DiskProblem::Unreadable);
+            let problem = format!("{}: no node id", ReadingProblem::Unreadable);
             set(Source::Memory, Some(false), Some(problem));
         }
         "refuses" => note.reading.serving = Some(false),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
+use quorate_attest::id::MemberId;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
@@ -18,9 +19,9 @@ use quorate_world::{CLUSTER, World, note_signer};
 
 use super::*;
 use crate::host::clock::Clock;
+use crate::log::quorum::Sightings;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Taken};
 use crate::log::trust::View;
-use crate::probe::detect::PeerFact;
 use crate::reading::Attempt;
 
 #[derive(Debug, Default)]
@@ -102,7 +103,7 @@ impl Quorum for FakeCoordinators {
         unreachable!()
     }
 
-    async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
+    async fn sightings(&self, _: &ClusterId, _: &[MemberId]) -> Result<Sightings, Asked> {
         unreachable!()
     }
 }

@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{FORKS_MAX, Fork, Reading};
 use quorate_attest::remediation::Kind;
-use quorate_attest::wording::DiskProblem;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::ExecAdapter;
 use super::document::untargeted;
+use crate::action::DiskError;
 use crate::action::MemberReader;
 
 /// The time in which a running member's program answers `read`.
@@ -81,20 +81,16 @@ impl MemberReader for ExecAdapter {
         self.read("read", deadline).await
     }
 
-    async fn read_disk(&self, deadline: Duration) -> Result<Reading, String> {
+    async fn read_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
         // `doctor` asks beside a running member, whose files a program may not be able to share.
         if self
             .ask::<Value>(&untargeted("read", Kind::DeclareDead), READ.min(deadline))
             .await
             .is_ok()
         {
-            return Err(DiskProblem::InUse.to_string());
+            return Err(DiskError::InUse(None));
         }
         let reading = self.read("read_disk", deadline).await?;
-        if reading == Reading::default() {
-            Err(DiskProblem::Unsupported.to_string())
-        } else {
-            Ok(reading)
-        }
+        if reading == Reading::default() { Err(DiskError::Unsupported(None)) } else { Ok(reading) }
     }
 }

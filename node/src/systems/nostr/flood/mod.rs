@@ -202,8 +202,11 @@ impl Detector for FloodAdapter {
         if kind != Kind::BanPeer {
             return Vec::new();
         }
-        let (mut findings, forgers) =
-            tokio::join!(self.flooders(deadline), self.inner.find(kind, deadline));
+        let forgers = async {
+            let Some(detector) = self.inner.roles().detector else { return Vec::new() };
+            detector.find(kind, deadline).await
+        };
+        let (mut findings, forgers) = tokio::join!(self.flooders(deadline), forgers);
         // The agent keeps one finding for each target, and a forgery does not expire.
         findings.retain(|flood| forgers.iter().all(|forger| forger.target != flood.target));
         findings.extend(forgers);
@@ -221,10 +224,11 @@ impl Bans for FloodAdapter {
         deadline: Duration,
     ) -> Precondition {
         let (held, fact) = self.is_flooding(&action.target).await;
-        if held == ConditionResult::Yes || self.inner.describe().judges.is_empty() {
+        let is_open = held != ConditionResult::Yes && !self.inner.describe().judges.is_empty();
+        let Some(bans) = self.inner.roles().bans.filter(|_| is_open) else {
             return Precondition::new("evidence", held, fact);
-        }
-        let mut forgery = self.inner.evidence(action, named, deadline).await;
+        };
+        let mut forgery = bans.evidence(action, named, deadline).await;
         if !forgery.holds() {
             forgery.fact = format!("{fact}; {}", forgery.fact);
         }
@@ -232,7 +236,8 @@ impl Bans for FloodAdapter {
     }
 
     async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
-        let listed = self.inner.listed(targets, deadline).await?;
+        let Some(bans) = self.inner.roles().bans else { return Ok(Vec::new()) };
+        let listed = bans.listed(targets, deadline).await?;
         // The list may be shared with the agent that executed the ban.
         for target in &listed {
             self.note_ban(target).await;

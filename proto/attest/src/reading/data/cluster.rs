@@ -7,11 +7,11 @@ use crate::charter::Charter;
 use crate::id::{ClusterId, MemberId};
 use crate::log_time::LogTime;
 use crate::mutant;
+use crate::reading::ReadingProblem;
 use crate::reading::health::Health;
 use crate::reading::roster::Roster;
 use crate::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use crate::signed::Signed;
-use crate::wording::DiskProblem;
 
 impl ClusterReadings {
     /// Adds each member's memory from the genuine `notes`: the newest, with the highest mark of any.
@@ -76,7 +76,7 @@ impl ClusterReadings {
         let Some(ReadingNote { cluster, source, reading, observed, .. }) = self.of(member) else {
             return known.finding.map_or(DiskClass::Unread, |finding| finding.class);
         };
-        if reading.disk_problem() == Some(DiskProblem::DataGone) {
+        if reading.known_problem() == Some(ReadingProblem::DataGone) {
             return DiskClass::Emptied;
         }
         let class = match source {
