@@ -18,6 +18,7 @@
 //! * `consent`: what the host's owner allows.
 //! * `reading`: the members' roles, histories and positions.
 //! * `observe`: the state that the agent's tasks and adapters share.
+//! * `legacy`: the readers of what earlier releases have stored.
 //! * `remediations`: restarts, bans, failovers and the rest, for any system.
 //! * [`profile`]: what the rest may know about a guarded system.
 //! * [`systems`]: one module for each guarded system, with its profile.
@@ -44,6 +45,7 @@ pub mod execute;
 pub mod gate;
 pub mod host;
 pub mod journal;
+mod legacy;
 pub mod log;
 mod member;
 mod observe;

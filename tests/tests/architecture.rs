@@ -100,7 +100,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action member playbook journal log consent reading observe remediations profile systems \
+        "host transport probe action member playbook journal log consent reading observe legacy remediations profile systems \
          adapters config telemetry signal drill gate voter execute app",
     ),
     (

@@ -7,6 +7,7 @@ use super::{Running, fences, probes};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::confirmations::{Check, Unreliable};
+use crate::legacy;
 use crate::probe::Probe;
 
 /// Registers the probes, and reads the record. The adapters have registered their own checks.
@@ -27,7 +28,7 @@ pub fn open_checks(config: &Config, charter: &Charter, adapters: &Adapters, is_n
         setting.extend(fence.host_key.map(|key| key.to_string()));
         checks.register(Check::FenceProbe, &fence.member, &setting);
     }
-    checks.open(&config.data_dir, is_new_agent);
+    checks.open(&config.data_dir, legacy::standing_without_file(is_new_agent));
 }
 
 impl Running {

@@ -72,6 +72,7 @@ use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
 use crate::host::identity::HostIdentity;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
+use crate::legacy;
 use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
@@ -86,6 +87,10 @@ use crate::telemetry::Readings;
 pub enum AgentError {
     #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: std::io::Error },
+    #[error(
+        "cannot rewrite an earlier release's files in {path}: {source}; check its owner and free space"
+    )]
+    Migrate { path: PathBuf, source: std::io::Error },
     #[error("{path} is not a signed charter: {source}")]
     Charter { path: PathBuf, source: Box<SignedError> },
     /// The key of this agent cannot be used.
@@ -178,6 +183,8 @@ impl Agent {
         upkeep::set_space_aside(&config);
         checks::data_directory(&config)?;
         let journal = Journal::open(&config.journal(), &owner)?;
+        legacy::migrate(&config.data_dir)
+            .map_err(|source| AgentError::Migrate { path: config.data_dir.clone(), source })?;
         let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
         let trust = kept_trust(&journal, &charter, &config, &clock)?;
         let permits = Permits::default();

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use super::durable;
 
-const FILE: &str = "checks.state";
+pub(crate) const FILE: &str = "checks.state";
 const FIRST_LINE: &str = "quorate-checks-state/v1";
 /// The pause between two tests of a check that is not confirmed doubles from this one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -52,20 +52,16 @@ impl Check {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
     Unconfirmed,
-    /// A release that confirmed no checks relied on this one, so it counts until it is contradicted.
-    Inherited,
     Confirmed,
     Contradicted,
 }
 
 impl Standing {
-    const ALL: [Self; 4] =
-        [Self::Unconfirmed, Self::Inherited, Self::Confirmed, Self::Contradicted];
+    const ALL: [Self; 3] = [Self::Unconfirmed, Self::Confirmed, Self::Contradicted];
 
     const fn word(self) -> &'static str {
         match self {
             Self::Unconfirmed => "unconfirmed",
-            Self::Inherited => "inherited",
             Self::Confirmed => "confirmed",
             Self::Contradicted => "contradicted",
         }
@@ -172,16 +168,14 @@ impl Confirmations {
         });
     }
 
-    /// Gives the registered checks their saved standings. An agent that has no file, although it is not
-    /// new, has been upgraded. This call blocks.
-    pub(crate) fn open(&self, data_dir: &Path, is_new_agent: bool) {
+    /// Gives the registered checks their saved standings. This call blocks.
+    pub(crate) fn open(&self, data_dir: &Path, without_file: Standing) {
         let path = data_dir.join(FILE);
         let saved = load(&path).unwrap_or_else(|why| {
             tracing::warn!(%why, path = %path.display(), "every check must be confirmed again");
             Some(BTreeMap::new())
         });
-        let is_upgraded = saved.is_none() && !is_new_agent;
-        let unsaved = if is_upgraded { Standing::Inherited } else { Standing::Unconfirmed };
+        let unsaved = if saved.is_none() { without_file } else { Standing::Unconfirmed };
         let saved = saved.unwrap_or_default();
         self.0.send_modify(|state| {
             for (key, entry) in &mut state.entries {
@@ -254,7 +248,7 @@ impl Confirmations {
         let state = self.0.borrow();
         let entry = state.entries.get(&(check, member.clone())).filter(|_| state.path.is_some());
         let is_contradicted = match entry.map(|entry| entry.standing) {
-            None | Some(Standing::Inherited | Standing::Confirmed) => return Ok(()),
+            None | Some(Standing::Confirmed) => return Ok(()),
             Some(Standing::Unconfirmed) => false,
             Some(Standing::Contradicted) => true,
         };
@@ -278,7 +272,7 @@ mod tests {
         for check in [Check::Probe, Check::Device, Check::FenceProbe, Check::HasData] {
             checks.register(check, &"n2".parse().unwrap(), &[setting.to_owned()]);
         }
-        checks.open(folder, is_new_agent);
+        checks.open(folder, if is_new_agent { Standing::Unconfirmed } else { Standing::Confirmed });
         checks
     }
 
@@ -295,26 +289,5 @@ mod tests {
             assert_eq!(counts_after_restart("a"), standing == Standing::Confirmed);
         }
         assert!(!counts_after_restart("b"));
-    }
-
-    #[test]
-    fn an_upgrade_keeps_the_existing_checks_and_a_damaged_file_keeps_none() {
-        let folder = tempfile::tempdir().unwrap();
-        for (setting, unreliable) in [("a", 0), ("a", 0), ("b", 4)] {
-            assert_eq!(start(folder.path(), setting, false).unreliable().len(), unreliable);
-        }
-        std::fs::write(folder.path().join(FILE), "damaged").unwrap();
-        assert_eq!(start(folder.path(), "a", false).unreliable().len(), 4);
-    }
-
-    #[test]
-    fn the_frozen_checks_file_opens_and_is_written_back_unchanged() {
-        let frozen = include_str!("../../../tests/fixtures/checks-state-1/checks.state");
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join(FILE), frozen).unwrap();
-        let checks = start(folder.path(), "a", false);
-        let found = Vec::from_iter(checks.unreliable().iter().map(|it| it.check));
-        assert_eq!(found, [Check::Device, Check::HasData]);
-        assert_eq!(checks.0.borrow().text(), frozen);
     }
 }

@@ -18,7 +18,6 @@ use quorate_proto::cost::discards_data;
 use crate::host::durable;
 
 const FIRST_LINE: &str = "quorate-reading-state/v2";
-const FIRST_LINE_V1: &str = "quorate-reading-state/v1";
 /// A member that has not participated for this long is reported as idle. An election is shorter.
 const IDLE_AFTER: Span = Span::from_secs(3);
 
@@ -76,7 +75,7 @@ enum Hearing {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Memory {
     note: Option<ReadingNote>,
-    known: KnownData,
+    pub(crate) known: KnownData,
     /// The newest decision that has changed or accepted this member's data.
     granted: Era,
     /// Whether this agent executes such a decision now.
@@ -86,7 +85,7 @@ pub(crate) struct Memory {
     hearing: Hearing,
     data_decision: u64,
     /// Whether a decision may still lower the position: the member has not participated since one.
-    may_fall: bool,
+    pub(crate) may_fall: bool,
     idle_since: Option<LogTime>,
 }
 
@@ -442,7 +441,7 @@ impl Memory {
         key(self) == key(other) && self.known.is_like(&other.known)
     }
 
-    fn path(data_dir: &Path) -> PathBuf {
+    pub(crate) fn path(data_dir: &Path) -> PathBuf {
         data_dir.join("reading.state")
     }
 
@@ -473,48 +472,32 @@ impl Memory {
     }
 
     fn parse(text: &str) -> Option<Self> {
+        let (mut memory, mut reader) = Self::parse_common(text, FIRST_LINE)?;
+        let era = |line: &str| {
+            let (incarnation, number) = line.split_once(' ')?;
+            Some(Era(incarnation.parse().ok()?, number.parse().ok()?))
+        };
+        memory.granted = reader.value_with("granted", era).ok()?;
+        memory.gate_findings = reader.value("gate-findings").ok()?;
+        memory.known = KnownData::read(&mut reader).ok()?;
+        reader.finish().ok().map(|()| memory)
+    }
+
+    /// Parses the first lines and the note at the end. Returns a reader of the lines between them.
+    pub(crate) fn parse_common<'t>(
+        text: &'t str,
+        first_line: &'static str,
+    ) -> Option<(Self, TextReader<'t>)> {
         let end = text.find(&format!("\n{}\n", ReadingNote::FIRST_LINE));
         let (head, note) = text.split_at(end.map_or(text.len(), |at| at + 1));
-        let is_old = head.starts_with(FIRST_LINE_V1);
-        let mut reader =
-            TextReader::start(head, if is_old { FIRST_LINE_V1 } else { FIRST_LINE }).ok()?;
-        let mut memory = Self {
+        let mut reader = TextReader::start(head, first_line).ok()?;
+        let memory = Self {
             note: if note.is_empty() { None } else { Some(ReadingNote::parse(note).ok()?) },
             data_decision: reader.value("data-decision").ok()?,
             may_fall: reader.value("may-fall").ok()?,
             ..Self::default()
         };
-        let pair = |line: &str| {
-            let (first, second) = line.split_once(' ')?;
-            first.parse::<u64>().ok().zip(second.parse::<u64>().ok())
-        };
-        if is_old {
-            let peak = reader.value_with("peak", |line| Some(pair(line))).ok()?;
-            memory.known.mark = peak.and_then(|peak| memory.mark_at(peak));
-            // The file does not say what kind of system this is, so no start waits until the agent has run.
-            memory.known.replication = Replication::Unguarded;
-        } else {
-            let (incarnation, number) = reader.value_with("granted", pair).ok()?;
-            memory.granted = Era(incarnation, number);
-            memory.gate_findings = reader.value("gate-findings").ok()?;
-            memory.known = KnownData::read(&mut reader).ok()?;
-        }
-        reader.finish().ok().map(|()| memory)
-    }
-
-    /// Turns the peak of a file of version 1 into a mark. Nothing says that it was flushed.
-    fn mark_at(&self, (position, time): (u64, u64)) -> Option<Mark> {
-        let (mut data, mut era) = (Reading::at(Some(position)), Era::default());
-        if let Some(note) = &self.note {
-            // The last reading of a stopped member may be that of a foreign disk.
-            if note.reading.participating != Some(false) {
-                (data.history, data.forks) =
-                    (note.reading.history.clone(), note.reading.forks.clone());
-            }
-            let completed = self.data_decision.saturating_sub(self.may_fall.into());
-            era = Era(note.origin.incarnation.get(), completed.min(note.decided));
-        }
-        Some(Mark { data, era, read: Some(LogTime::new(time).ok()?), ..Mark::default() })
+        Some((memory, reader))
     }
 }
 
@@ -561,18 +544,8 @@ mod tests {
     }
 
     #[test]
-    fn the_frozen_files_open_and_the_newest_is_written_back_unchanged() {
-        let frozen = include_str!("../../../tests/fixtures/reading-state-1/reading.state");
+    fn the_frozen_file_is_written_back_unchanged() {
         let folder = tempfile::tempdir().unwrap();
-        let memory = Memory::parse(frozen).unwrap();
-        assert_eq!(
-            (memory.data_decision(), memory.note().unwrap().reading.position),
-            (4, Some(800))
-        );
-        let mark = memory.known.mark.as_ref().unwrap();
-        assert_eq!((mark.data.position, mark.data.flushed, mark.era), (Some(900), None, Era(1, 4)));
-        memory.save(folder.path()).unwrap();
-        assert_eq!(Memory::load(folder.path()).unwrap(), memory);
         let frozen = include_str!("../../../tests/fixtures/reading-state-2/reading.state");
         Memory::parse(frozen).unwrap().save(folder.path()).unwrap();
         assert_eq!(std::fs::read_to_string(Memory::path(folder.path())).unwrap(), frozen);

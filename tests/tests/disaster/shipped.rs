@@ -55,9 +55,7 @@ fn each_file_is_accepted_by_init() {
         drop(binary::stdout_of(&[&init[..], &system].concat(), None));
         let copy = std::fs::read_to_string(folder.join("agent-n1/system-file.toml"));
         let copy = copy.expect("the agent's copy");
-        assert!(copy.replace("\n#+ ", "\n").starts_with(&shipped(name)), "{name}");
-        // Older agents refuse that key. They cannot run ZooKeeper's file at all.
-        assert!(name == "zookeeper" || !copy.contains("\ndelete = "), "{name}");
+        assert_eq!(copy, shipped(name), "{name}");
     }
 }
 

@@ -113,7 +113,7 @@ impl Record {
         let text = toml::to_string(self).map_err(|error| Failure::file(&path, error))?;
         files::create(&path, format!("{HEADER}{text}").as_bytes())?;
         if let Some(file) = &self.system_file {
-            files::create(&self.system_path(directory), file.for_deployment().as_bytes())?;
+            files::create(&self.system_path(directory), file.text.as_bytes())?;
         }
         Ok(path)
     }

@@ -28,11 +28,7 @@ struct Init {
 impl SystemFile {
     /// Returns the part of `init` that configures the agents of `cluster` from this file.
     pub fn template(&self, cluster: &ClusterId) -> Box<dyn Template> {
-        Box::new(Init {
-            text: self.for_deployment(),
-            file: self.clone(),
-            cluster: cluster.to_string(),
-        })
+        Box::new(Init { text: self.text.clone(), file: self.clone(), cluster: cluster.to_string() })
     }
 
     /// Returns whether the cluster is founded by `quorate system start`.

@@ -11,7 +11,6 @@ mod adapter;
 mod by_hand;
 mod cause;
 mod declare;
-mod deployed;
 mod directories;
 mod disk;
 mod event;

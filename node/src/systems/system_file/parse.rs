@@ -18,8 +18,9 @@ use super::settings::{
     Alone, Join, Probe, ProbeTls, Read, Source, Steps, SystemFile, SystemFileError, TestCommands,
 };
 use super::values::FileValues;
-use super::{cause, deployed, event, limit};
+use super::{cause, event, limit};
 use crate::host::launch::Launch;
+use crate::legacy;
 use crate::profile::HostPort;
 
 /// The keys of each table. The first row has those above the first table.
@@ -301,7 +302,7 @@ impl SystemFile {
     /// Parses `text` without running a shell. `name` is for messages.
     pub(super) fn parse(name: &str, text: &str) -> Parsed<Self> {
         // A carriage return inside a command would reach the shell.
-        let text = without_paste_marks(deployed::unmarked(text.replace("\r\n", "\n")));
+        let text = without_paste_marks(legacy::unmarked(text.replace("\r\n", "\n")));
         let document = DeTable::parse(&text).map_err(|error| {
             let line = line_at(&text, error.span().unwrap_or_default().start);
             SystemFileError(format!(

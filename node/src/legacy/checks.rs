@@ -1,0 +1,61 @@
+//! The checks on which a release relied that confirmed none. They count until they are contradicted,
+//! as confirmed ones do.
+
+use std::io;
+use std::path::Path;
+
+use crate::host::confirmations::{FILE, Standing};
+use crate::host::durable;
+
+/// Returns the standing of each check of an agent that has no `checks.state`. Unless the agent is new,
+/// it has been upgraded from such a release.
+pub(crate) const fn standing_without_file(is_new_agent: bool) -> Standing {
+    if is_new_agent { Standing::Unconfirmed } else { Standing::Confirmed }
+}
+
+/// Replaces the standing `inherited`, by which later releases marked those checks.
+pub(super) fn migrate(data_dir: &Path) -> io::Result<()> {
+    const OLD: &str = " inherited\n";
+    let path = data_dir.join(FILE);
+    let Some(text) = super::text_of(&path).filter(|text| text.contains(OLD)) else { return Ok(()) };
+    durable::replace(&path, text.replace(OLD, " confirmed\n").as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::confirmations::{Check, Confirmations};
+
+    /// Starts an agent that has one check of each kind, and returns those that do not count.
+    fn unreliable(folder: &Path, setting: &str) -> Vec<Check> {
+        migrate(folder).unwrap();
+        let checks = Confirmations::default();
+        for check in [Check::Probe, Check::Device, Check::FenceProbe, Check::HasData] {
+            checks.register(check, &"n2".parse().unwrap(), &[setting.to_owned()]);
+        }
+        checks.open(folder, standing_without_file(false));
+        checks.unreliable().iter().map(|it| it.check).collect()
+    }
+
+    #[test]
+    fn an_upgrade_keeps_the_existing_checks_and_a_damaged_file_keeps_none() {
+        let folder = tempfile::tempdir().unwrap();
+        for (setting, count) in [("a", 0), ("a", 0), ("b", 4)] {
+            assert_eq!(unreliable(folder.path(), setting).len(), count);
+        }
+        std::fs::write(folder.path().join(FILE), "damaged").unwrap();
+        assert_eq!(unreliable(folder.path(), "a").len(), 4);
+    }
+
+    #[test]
+    fn the_frozen_checks_file_keeps_each_standing() {
+        let frozen = include_str!("../../../tests/fixtures/checks-state-1/checks.state");
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(FILE), frozen).unwrap();
+        for _start in 0..2 {
+            assert_eq!(unreliable(folder.path(), "a"), [Check::Device, Check::HasData]);
+            let written = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
+            assert_eq!(written, frozen.replace("inherited", "confirmed"));
+        }
+    }
+}
