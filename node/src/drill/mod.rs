@@ -37,7 +37,8 @@ pub(crate) async fn vote(around: Surroundings, signer: Arc<NoteSigner>) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let view = around.view.borrow().clone();
-        let history = view.history().filter(|it| it.charter().is_v2() && view.alarm().is_none());
+        let history =
+            view.history().filter(|_| !view.is_upgrade_pending() && view.alarm().is_none());
         let mut votes = Vec::new();
         if let Some(history) = history.filter(|_| !around.quorum.is_quiet()) {
             let (charter, now) = (history.charter(), around.clock.now());

@@ -53,7 +53,9 @@ impl DrillRunner {
             let is_requested = self.reports.is_requested();
             let is_due = next.is_some_and(|next| self.around.clock.now() >= next);
             // A drill could fail for the member's outage, and be repeated only an hour later.
-            if !is_requested && (!is_due || agent.is_member_down()) {
+            if !is_requested
+                && (!is_due || agent.is_member_down() || agent.view().is_upgrade_pending())
+            {
                 continue;
             }
             let Some(passed) = Box::pin(self.drill_unless_busy(standing)).await else { continue };
@@ -145,8 +147,8 @@ impl DrillRunner {
         standing: Standing,
         report: &mut DrillReport,
     ) -> Result<(), String> {
-        if !charter.is_v2() {
-            return Err("drills need rules version 2; run `quorate charter next --upgrade`".into());
+        if charter.is_upgrade_pending() {
+            return Err("the charter's rules are too old to vote by; run `quorate upgrade`".into());
         }
         let backup = self.backups.latest().await.map_err(|why| why.to_string())?;
         let backup = backup.ok_or("there is no backup; take one with `quorate data backup`")?;

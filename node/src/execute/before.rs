@@ -88,8 +88,7 @@ impl Executor {
             let loss =
                 Loss { has_unknown: forecast.loss.has_unknown && !is_binding, ..forecast.loss };
             let accepted = AcceptedLoss::of(proposal);
-            // A charter of version 1 has no way to accept a loss.
-            if charter.is_v2() && !accepted.covers(loss) && !mutant::is("loss-unchecked-at-start") {
+            if !accepted.covers(loss) && !mutant::is("loss-unchecked-at-start") {
                 let other = match discard {
                     _ if proposal.single("backup").is_some() => "a newer backup",
                     Discard::Declaration(_) => "another survivor",
@@ -122,7 +121,7 @@ impl Executor {
         let forecast =
             forecast.or_else(|| Forecast::of_rejoin((proposal, own), (&all, &readings, history)));
         // A binding preflight has judged the moment, but a disk may have been exchanged since.
-        let extent = forecast.as_ref().and_then(|it| it.extent).filter(|_| charter.is_v2());
+        let extent = forecast.as_ref().and_then(|it| it.extent);
         let unjudged = extent.filter(|it| *it == Extent::Unrelated || !is_binding);
         if let Some(why) = unjudged.and_then(|it| it.refusal(&proposal.param)) {
             return Err(PrepareError::Never(why));

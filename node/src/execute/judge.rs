@@ -26,6 +26,8 @@ const LAST_RETRIES: u32 = 2;
 /// The pause before each of them.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
+const UPGRADE_PENDING: &str = "the charter's rules are too old to act by; run `quorate upgrade`, and propose the action again";
+
 /// Whether a decision's time to start is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StartExpiry {
@@ -92,6 +94,15 @@ impl Executor {
         if is_recovered && standing == DecisionStatus::OtherEpoch && resumes == Resumption::No {
             return StartCheck::Never(Answer::RefusedPrecondition, RECOVERED.to_owned());
         }
+        // Any entry can turn a proposal that old rules have approved into a decision. Declining it frees
+        // the slot for the upgrade (*authority*).
+        if view.is_upgrade_pending()
+            && begun.is_none()
+            && matches!(standing, DecisionStatus::InForce | DecisionStatus::Paused { .. })
+            && !mutant::is("old-rules-start-actions")
+        {
+            return StartCheck::Never(Answer::RefusedPrecondition, UPGRADE_PENDING.to_owned());
+        }
         let expired = if now > decision.expires { StartExpiry::Yes } else { StartExpiry::No };
         if let Some(may) = by_standing(&standing, expired, resumes) {
             return may;
@@ -126,11 +137,9 @@ impl Executor {
     }
 
     /// Returns whether an order that cannot be prepared now is tried again instead of declined.
-    ///
-    /// Under version 1 a decline spends the budget, so the agent tries until the decision expires.
     pub(super) fn may_prepare_again(&self, order: &VerifiedDecision) -> bool {
         let (view, decision) = (self.view.borrow().clone(), order.decision());
-        let Some(history) = view.history().filter(|log| log.charter().is_v2()) else { return true };
+        let Some(history) = view.history() else { return true };
         let mut from = decision.not_before;
         // The not-before does not include a wait that may be skipped, and skipping may come late in it.
         if history.may_skip_wait(&decision.proposal) {
@@ -204,16 +213,6 @@ impl Executor {
             && !charter.is_ordered_by_operators(proposal, approving())
         {
             return never("no operator has approved this planned restart".into());
-        }
-        // The log enforces this only from rules version 4.
-        if let Some(need) = charter.operators_to_adopt(proposal)
-            && charter.count_operators(approving()) < need
-            && !mutant::is("adoption-unchecked-at-start")
-        {
-            return never(format!(
-                "an adoption of data needs {need} operators; amend the charter to rules version 4, \
-                 and propose it again"
-            ));
         }
         if fencing::is_attested(&order.action) && !charter.has_enough_operators(approving(), 2) {
             let who = if charter.has_parties() { "a quorum of parties" } else { "two operators" };

@@ -163,9 +163,11 @@ impl Worker {
         if phase.is_some_and(Phase::is_final) {
             return Ok(());
         }
-        // A started action is only probed, and one of an older epoch only declined.
-        let epoch = self.executor.view.borrow().history().map(History::epoch);
-        let may_start = !phase.is_some_and(Phase::is_under_way) && epoch == Some(slot.epoch);
+        // A started action is only probed, and one of an older epoch or of old rules only declined.
+        let view = self.executor.view.borrow().clone();
+        let is_declined = view.history().map(History::epoch) != Some(slot.epoch)
+            || view.is_upgrade_pending() && slot.orders == Orders::Action;
+        let may_start = !phase.is_some_and(Phase::is_under_way) && !is_declined;
         // That proposal waits for the slot, and the hold for the proposal.
         let is_in_the_way = held && may_start && self.is_held_for_another(slot).await?;
         let obstacle = is_in_the_way.then_some(HELD_FOR_ANOTHER);
@@ -248,12 +250,8 @@ impl Worker {
             Declaration::hows(proposal).any(|how| how == stop)
                 || hold.is_for_start() && StartKind::of(history.charter(), proposal).is_some()
         };
-        // Under version 1 a decline spends the budget.
-        Ok(history.charter().is_v2()
-            && quorum
-                .proposals(cluster)
-                .await
-                .is_ok_and(|open| open.iter().any(|it| rests_on_hold(&it.proposal))))
+        let open = quorum.proposals(cluster).await;
+        Ok(open.is_ok_and(|open| open.iter().any(|it| rests_on_hold(&it.proposal))))
     }
 
     /// Says why a declaration cannot begin while a member could still start on a peer statement

@@ -62,9 +62,8 @@ pub(crate) enum ForensicError {
     },
     /// It takes longer than there is.
     #[error(
-        "the copy did not finish within {} s; propose it again with a larger --param work-ms=N \
-         (under rules of version 1, a longer --expires), and raise \
-         action.execute_ms if the disk is slow",
+        "the copy did not finish within {} s; propose it again with a larger --param work-ms=N, \
+         and raise action.execute_ms if the disk is slow",
         within.as_secs()
     )]
     TooSlow { within: Duration },

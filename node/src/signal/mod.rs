@@ -1,7 +1,7 @@
 //! Measurements for playbooks' triggers, for closing checks, and of a running decision.
 //!
 //! One task measures what the pinned playbooks, the open incidents and the slot call for, and nothing
-//! otherwise. The monitor signs its results as facts. All of this needs rules version 2.
+//! otherwise. The monitor signs its results as facts.
 
 mod host;
 mod prometheus;
@@ -131,7 +131,7 @@ impl Sensor {
         loop {
             let (next, view) = (Instant::now() + PERIOD, views.borrow_and_update().clone());
             let watched = self.watched(&view);
-            if let Some(history) = view.history().filter(|it| it.charter().is_v2()) {
+            if let Some(history) = view.history() {
                 self.shelf.refresh();
                 Box::pin(self.round(history, watched)).await;
             }
@@ -305,10 +305,6 @@ pub(crate) async fn inspect(
         named.filter_map(|it| it.about(&own, (&agent.cluster, &agent.member))).collect();
     if wanted.is_empty() {
         return None;
-    }
-    if !charter.is_v2() {
-        let fact = "playbooks name measurements, which agents take only under rules version 2";
-        return Some(HostCheck::warning("signals", fact, "run `quorate charter next --upgrade`"));
     }
     let mut sources = Sources::new(agent, agent.signals().ok()?, adapters.clone());
     sources.read(&wanted, false, &charter.cluster(&agent.cluster)?.adapter).await;

@@ -44,4 +44,5 @@ mod resume;
 mod settle;
 mod supervise;
 mod trust;
+mod upgrade_pending;
 mod vote;

@@ -197,6 +197,16 @@ async fn a_relayed_ban_is_in_force_and_a_failed_one_is_not() {
 }
 
 #[tokio::test]
+async fn a_ban_in_force_is_kept_and_ends_on_time_before_the_upgrade() {
+    let mut site = Site::of(World::under(Version::V3));
+    site.execute(1, Kind::BanPeer, "peer:x");
+    site.after(1).await;
+    assert!(site.list().exists());
+    site.after(100).await;
+    assert!(!site.list().exists());
+}
+
+#[tokio::test]
 async fn under_version_1_only_executors_apply_a_ban() {
     let mut site = Site::of(World::under(Version::V1));
     site.execute(1, Kind::BanPeer, "peer:x");

@@ -12,6 +12,8 @@ use crate::common::name;
 use crate::common::stage::{Behaviour, FORGED, Target, open_journal};
 use crate::common::stand_in::StandIn;
 use crate::common::world::{CLUSTER, World, note_signer};
+use quorate_attest::agent_statement::Fact;
+use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
@@ -189,6 +191,42 @@ async fn a_restart_that_other_agents_facts_support_is_proposed_once_and_approved
     let reject = quorate_attest::vote::Vote::on(&proposal, Verdict::Reject);
     assert!(guard.sign_vote(&note_signer("agent", "n1"), reject).is_err());
     watch.end().await;
+}
+
+#[tokio::test]
+async fn before_the_upgrade_an_agent_reports_but_neither_proposes_nor_votes() {
+    for version in crate::upgrade_pending::OLD {
+        let mut world = World::under(version);
+        let restart = world.proposal(Kind::Restart, "member:n3", &["n3"], &[]);
+        let watch = watchman(&world, Automation::Restart);
+        let down = |id| PeerFact {
+            agent: name("n2"),
+            member: member(id),
+            reading: Down,
+            observed: world.now,
+        };
+        watch.stand_in.0.lock().await.facts = vec![down("n3"), down("n4")];
+        let open = OpenProposal { proposal: restart, stage: ProposalStage::Voting };
+        watch.stand_in.0.lock().await.open = vec![open];
+        for (id, reading) in [("n2", Up), ("n3", Up), ("n4", Up), ("n3", Down), ("n4", Down)] {
+            watch.see(id, reading).await;
+        }
+        let wanted = ["member n4 down".to_owned(), format!("version {}", Version::LATEST)];
+        let has_all = |facts: &[Fact]| {
+            wanted.iter().all(|it| facts.iter().any(|fact| fact.to_string() == *it))
+        };
+        watch
+            .until("its liveness and version are sent", |told| {
+                told.observations.iter().any(|it| has_all(&it.statement.fact)).then_some(())
+            })
+            .await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        {
+            let told = watch.stand_in.0.lock().await;
+            assert_eq!((told.opened.len(), told.votes.len()), (0, 0), "{version}");
+        }
+        watch.end().await;
+    }
 }
 
 #[tokio::test]

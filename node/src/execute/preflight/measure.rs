@@ -256,8 +256,7 @@ fn loss_checks(forecast: &Forecast, charter: &Charter, proposal: &Proposal) -> V
     let mut checks = Vec::new();
     if let Some(extent) = forecast.extent {
         checks.push(Check::new(CheckResult::Passed, EXTENT_CHECK, &extent.to_string()));
-        // A charter of version 1 has no way to accept a loss.
-        let refusal = extent.refusal(&proposal.param).filter(|_| charter.is_v2());
+        let refusal = extent.refusal(&proposal.param);
         checks.extend(
             refusal.map(|why| Check::new(CheckResult::Failed, ACCEPTED_EXTENT_CHECK, &why)),
         );

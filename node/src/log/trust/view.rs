@@ -100,6 +100,12 @@ pub struct View {
 }
 
 impl View {
+    /// Returns whether the charter's rules are too old to decide by. Until operators upgrade them, the
+    /// agent reports, and finishes what it had started, but starts nothing.
+    #[must_use]
+    pub fn is_upgrade_pending(&self) -> bool {
+        self.history().is_some_and(|history| history.charter().is_upgrade_pending())
+    }
     pub(super) fn new(
         trusted: Option<&VerifiedLog>,
         alarm: Option<Alarm>,

@@ -157,9 +157,6 @@ impl Fence {
             {
                 return Err(format!("{other} is not a member of {}", self.cluster));
             }
-            if !charter.is_v2() {
-                return Err("it needs rules version 2: `quorate charter next --upgrade`".to_owned());
-            }
             if !charter.fails_closed(&self.cluster) {
                 return Err("the cluster's gates fail open; amend the charter".to_owned());
             }

@@ -110,8 +110,8 @@ impl EtcdAdapter {
         if order.copy < needed {
             return Err(format!(
                 "the decision's window leaves {} s for a forensic copy that takes about {} s; \
-                 propose the declaration again with a larger --param work-ms=N (under rules of \
-                 version 1, a longer --expires), or lower action.execute_ms",
+                 propose the declaration again with a larger --param work-ms=N, \
+                 or lower action.execute_ms",
                 order.copy.as_secs(),
                 needed.as_secs()
             ));

@@ -137,7 +137,8 @@ impl Monitor {
         let history = view.history()?;
         let silent = self.automation == Automation::Off
             || history.charter().is_watched(&self.cluster)
-            || view.alarm().is_some()
+            || view.is_upgrade_pending()
+|| view.alarm().is_some()
             || !view.differences().is_empty()
             // Whether the pauses of parties bind depends on the target, so the proposal waits instead.
             || history.paused(&self.cluster, now).is_some() && !history.charter().has_parties();
@@ -175,10 +176,9 @@ impl Monitor {
             if self.is_joining(state, history, (&suspicion.member, suspicion.since), now) {
                 continue;
             }
-            // Under rules version 1, an agent that runs may have nothing to report. A recovered log
-            // has lost the reports of earlier agents.
+            // A recovered log has lost the reports of earlier agents.
             let charter = history.charter();
-            let has_all = charter.is_v2() && charter.origin.incarnation == Incarnation::MIN;
+            let has_all = charter.origin.incarnation == Incarnation::MIN;
             let own = charter.agents(&self.cluster).find(|line| line.member == suspicion.member);
             let own = own.map(|line| line.key.name());
             let own_probe = own.and_then(|agent| state.agreement.of(agent, &suspicion.member));

@@ -110,6 +110,9 @@ impl Monitor {
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
             return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
         };
+        if view.is_upgrade_pending() {
+            return Ok(Evidence::Missing("this agent votes again after `quorate upgrade`".into()));
+        }
         if !view.differences().is_empty() && history.charter().agent(&proposal.proposer).is_some() {
             return Ok(Evidence::Missing("automation waits for `quorate recover settle`".into()));
         }

@@ -38,7 +38,7 @@ impl Monitor {
     ) {
         let (view, now, agent) =
             (self.view.borrow().clone(), self.clock.now(), self.adapters.agent());
-        let Some(history) = self.may_open(&view, now).filter(|it| it.charter().is_v4()) else {
+        let Some(history) = self.may_open(&view, now) else {
             return;
         };
         let Some(health) = agent.own_health().get() else { return };

@@ -53,10 +53,9 @@ impl LagCheck {
         let lag = readings.behind_newest_block((target, &validators), stops).await?;
         let Some((height, behind)) = lag else { return Ok(()) };
         let names = Vec::from_iter(behind.iter().map(MemberId::as_str)).join(", ");
-        let otherwise = if charter.is_v3() { ", or all operators approve" } else { "" };
         Err(format!(
             "the chain could stop without {target}: by the agents' readings, block {height} has not \
-             reached {names}; the ban waits until they have caught up{otherwise}"
+             reached {names}; the ban waits until they have caught up, or all operators approve"
         ))
     }
 }

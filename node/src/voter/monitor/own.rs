@@ -57,26 +57,26 @@ impl Monitor {
         facts.extend(state.voters.facts());
         let view = self.view.borrow().clone();
         if let Some(history) = view.history() {
-            if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
+            if let Some(place) = self.adapters.place() {
                 add_place(&mut facts, place);
             }
-            if state.is_starting && !runs && history.charter().is_v2() {
+            if state.is_starting && !runs {
                 facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
             }
-            if self.adapters.agent().is_unstarted() && !runs && history.charter().is_v2() {
+            if self.adapters.agent().is_unstarted() && !runs {
                 facts.extend(format!("{UNSTARTED_FACT} {}", self.member).parse::<Fact>().ok());
             }
-            if self.adapters.agent().is_stopped_by_hand() && !runs && history.charter().is_v2() {
+            if self.adapters.agent().is_stopped_by_hand() && !runs {
                 facts.extend(self.stopped_by_hand());
             }
-            if !runs && history.charter().is_v2() {
+            if !runs {
                 facts.extend(self.no_restart(history.charter(), now));
             }
             let is_idle = self.adapters.agent().readings().is_some_and(Readings::is_idle);
-            if is_idle && runs && history.charter().is_v3() {
+            if is_idle && runs {
                 facts.extend(format!("{IDLE_FACT} {}", self.member).parse::<Fact>().ok());
             }
-            facts.extend(state.chain_facts.facts().filter(|_| history.charter().is_v3()));
+            facts.extend(state.chain_facts.facts());
             if let open @ 1.. = view.differences().len() {
                 facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
             }
@@ -86,19 +86,17 @@ impl Monitor {
                 facts.extend(format!("{HOST_FACT} {} {mode}", self.member).parse::<Fact>().ok());
             }
             // Nothing is decided for a silent agent, so one without probes still reports.
-            if facts.is_empty() && history.charter().is_v2() {
+            if facts.is_empty() {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
             }
             report_roster(&view, &self.cluster, &mut facts);
             let signals = self.shelf.signals();
-            let abstentions = state.abstentions.facts().filter(|_| history.charter().is_v2());
             let addresses = self.adapters.current_addresses();
-            let addresses = addresses.iter().filter(|_| history.charter().is_v2());
             let drills = signals.drill.iter().chain(&signals.drill_votes);
             let stall = candidates::facts(&state.found);
             let measured = signals.measured(now).iter().chain(drills).chain(&stall);
-            let measured = measured.filter(|_| history.charter().is_v2());
-            let optional = addresses.chain(measured).cloned().chain(abstentions);
+            let optional =
+                addresses.iter().chain(measured).cloned().chain(state.abstentions.facts());
             facts = fit(facts, optional, &self.member, history.charter().version());
         }
         (said, facts)

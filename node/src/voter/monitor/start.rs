@@ -28,8 +28,7 @@ impl Monitor {
             words.push(HAS_RUN_WORD);
         }
         words.extend(declares.then_some(DECLARE_WORD));
-        let words = words.into_iter().filter(|_| charter.is_v2());
-        words.filter_map(|word| format!("{RECOVERY_FACT} {word}").parse().ok()).collect()
+        words.iter().filter_map(|word| format!("{RECOVERY_FACT} {word}").parse().ok()).collect()
     }
 
     fn has_run(&self, history: &History) -> bool {

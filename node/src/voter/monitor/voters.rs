@@ -57,8 +57,7 @@ impl Monitor {
         }
         let Ok(adapter) = self.adapters.of(Kind::RemoveMember) else { return };
         let view = self.view.borrow().clone();
-        let charter = view.history().map(|history| history.charter());
-        let Some(charter) = charter.filter(|charter| charter.is_v2()) else { return };
+        let Some(charter) = view.history().map(|history| history.charter()) else { return };
         let members: BTreeSet<MemberId> =
             charter.members(&self.cluster).map(|line| line.member.clone()).collect();
         voters.next = None;

@@ -67,7 +67,7 @@ impl DecidedAction {
         Self::decided(behaviour, World::tolerating_one_fault(), restart, &[])
     }
 
-    fn decided(
+    pub(crate) fn decided(
         behaviour: Behaviour,
         mut world: World,
         (kind, target, executors): (Kind, &str, &[&str]),
