@@ -19,7 +19,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::app::rehearsal::{Plan, STEP_VARIABLE, Step};
+use quorate_node::app::rehearsal::{STEP_VARIABLE, SandboxPlan, Step};
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
 use quorate_node::host::cause_lines;
@@ -58,7 +58,7 @@ fn rehearse(path: &Path, say: &dyn Fn(&str)) -> Result<Outcome, String> {
         .map_err(|_| "another rehearsal of this member runs; wait for its end")?;
     let agent = Rights::of_agent(&config).map_err(cannot("take the agent's rights"))?;
     let steps = Steps { agent, config: path };
-    let plan: Plan = answer(&steps.run(steps.agent.namespaces.enter(), &Step::Plan))??;
+    let plan: SandboxPlan = answer(&steps.run(steps.agent.namespaces.enter(), &Step::Plan))??;
 
     let member = &config.member;
     let scratch = plan.copies.join(format!(".rehearsal-{}-{member}", config.cluster));

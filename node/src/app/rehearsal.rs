@@ -42,7 +42,7 @@ pub struct MemberCommand {
 
 /// The facts from which the sandbox is built.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Plan {
+pub struct SandboxPlan {
     /// The member's command.
     pub command: MemberCommand,
     /// Whether the agent starts the member, which then has no more rights than the agent.
@@ -64,7 +64,7 @@ pub struct Plan {
 /// One step of a rehearsal.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// Returns the [`Plan`], on the real host.
+    /// Returns the [`SandboxPlan`], on the real host.
     Plan,
     /// Reads and prepares the copy, and returns its position.
     Before(MemberCommand),
@@ -155,7 +155,11 @@ impl MemberCommand {
     }
 }
 
-async fn plan(config: &Config, adapters: &Adapters, footprint: Footprint) -> Result<Plan, String> {
+async fn plan(
+    config: &Config,
+    adapters: &Adapters,
+    footprint: Footprint,
+) -> Result<SandboxPlan, String> {
     let (manager, launch) = recovery::start_of(config, adapters).await?;
     let (data, copies) = (outermost(&footprint.data), resolved(&footprint.copies));
     let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&copies);
@@ -165,7 +169,7 @@ async fn plan(config: &Config, adapters: &Adapters, footprint: Footprint) -> Res
     let named = named.map(|word| resolved(&launch.path(Path::new(word))));
     let named = named.filter(|path| path.is_file() && !data.iter().any(|it| path.starts_with(it)));
     let word = |word: &OsString| word.to_string_lossy().into_owned();
-    Ok(Plan {
+    Ok(SandboxPlan {
         command: MemberCommand {
             words: launch.command.iter().map(word).collect(),
             environment: launch

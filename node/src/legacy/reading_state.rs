@@ -9,15 +9,15 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{Era, Mark, Replication};
 
-use crate::reading::Memory;
+use crate::reading::MemberMemory;
 
 pub(super) fn migrate(data_dir: &Path) -> io::Result<()> {
-    let old = super::text_of(&Memory::path(data_dir)).and_then(|text| parse(&text));
+    let old = super::text_of(&MemberMemory::path(data_dir)).and_then(|text| parse(&text));
     old.map_or(Ok(()), |memory| memory.save(data_dir))
 }
 
-fn parse(text: &str) -> Option<Memory> {
-    let (mut memory, mut reader) = Memory::parse_common(text, "quorate-reading-state/v1")?;
+fn parse(text: &str) -> Option<MemberMemory> {
+    let (mut memory, mut reader) = MemberMemory::parse_common(text, "quorate-reading-state/v1")?;
     let pair = |line: &str| {
         let (position, time) = line.split_once(' ')?;
         position.parse().ok().zip(time.parse().ok())
@@ -30,7 +30,7 @@ fn parse(text: &str) -> Option<Memory> {
 }
 
 /// Turns the peak into a mark. Nothing says that it was flushed.
-fn mark_at(memory: &Memory, (position, time): (u64, u64)) -> Option<Mark> {
+fn mark_at(memory: &MemberMemory, (position, time): (u64, u64)) -> Option<Mark> {
     let (mut data, mut era) = (Reading::at(Some(position)), Era::default());
     if let Some(note) = memory.note() {
         // The last reading of a stopped member may be that of a foreign disk.
@@ -51,10 +51,10 @@ mod tests {
     fn the_frozen_file_keeps_its_peak_as_a_mark() {
         let frozen = include_str!("../../../tests/fixtures/reading-state-1/reading.state");
         let folder = tempfile::tempdir().unwrap();
-        std::fs::write(Memory::path(folder.path()), frozen).unwrap();
+        std::fs::write(MemberMemory::path(folder.path()), frozen).unwrap();
         for _start in 0..2 {
             migrate(folder.path()).unwrap();
-            let memory = Memory::load(folder.path()).unwrap();
+            let memory = MemberMemory::load(folder.path()).unwrap();
             assert_eq!(Some(&memory), parse(frozen).as_ref());
             let position = memory.note().unwrap().reading.position;
             assert_eq!((memory.data_decision(), position), (4, Some(800)));

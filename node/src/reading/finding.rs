@@ -11,7 +11,7 @@ use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Start};
 use quorate_platform::file;
 
-use super::memory::Memory;
+use super::memory::MemberMemory;
 use crate::host::durable;
 
 const FILE: &str = "finding.state";
@@ -39,7 +39,7 @@ pub(crate) fn check_disk(
     cluster: &ClusterId,
     disk: Option<&Reading>,
 ) -> DiskCheck {
-    let mut memory = Memory::load(data_dir).unwrap_or_default();
+    let mut memory = MemberMemory::load(data_dir).unwrap_or_default();
     let number = memory.next_finding();
     // The agent dates a finding when it takes it up.
     memory.take_finding(gate_finding(data_dir), LogTime::MAX);
@@ -77,7 +77,7 @@ mod tests {
         let frozen = include_str!("../../../tests/fixtures/reading-state-2/finding.state");
         assert_eq!(std::fs::read_to_string(folder.join(FILE)).unwrap(), frozen);
 
-        let mut memory = Memory::load(folder).unwrap();
+        let mut memory = MemberMemory::load(folder).unwrap();
         let taken = [(); 2].map(|()| memory.take_finding(gate_finding(folder), LogTime::MIN));
         assert_eq!((taken, memory.known().start()), ([true, false], Start::Waits));
 

@@ -73,7 +73,7 @@ enum Hearing {
 
 /// The last reading, and what is needed to judge the next.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Memory {
+pub(crate) struct MemberMemory {
     note: Option<ReadingNote>,
     pub(crate) known: KnownData,
     /// The newest decision that has changed or accepted this member's data.
@@ -89,7 +89,7 @@ pub(crate) struct Memory {
     idle_since: Option<LogTime>,
 }
 
-impl Memory {
+impl MemberMemory {
     pub(crate) const fn note(&self) -> Option<&ReadingNote> {
         self.note.as_ref()
     }
@@ -513,7 +513,7 @@ mod tests {
     use super::*;
 
     /// Records `attempt` a second later, and returns the note.
-    fn record(memory: &mut Memory, world: &mut World, attempt: Attempt) -> ReadingNote {
+    fn record(memory: &mut MemberMemory, world: &mut World, attempt: Attempt) -> ReadingNote {
         world.now = world.now.saturating_add(Span::from_secs(1));
         let (cluster, signer) = (CLUSTER.parse().unwrap(), note_signer("agent", "n1"));
         memory.record(attempt, (&world.history, &cluster, signer.vkey().name()), world.now);
@@ -547,17 +547,17 @@ mod tests {
     fn the_frozen_file_is_written_back_unchanged() {
         let folder = tempfile::tempdir().unwrap();
         let frozen = include_str!("../../../tests/fixtures/reading-state-2/reading.state");
-        Memory::parse(frozen).unwrap().save(folder.path()).unwrap();
-        assert_eq!(std::fs::read_to_string(Memory::path(folder.path())).unwrap(), frozen);
+        MemberMemory::parse(frozen).unwrap().save(folder.path()).unwrap();
+        assert_eq!(std::fs::read_to_string(MemberMemory::path(folder.path())).unwrap(), frozen);
         for cut in [0, 10, 60, 120] {
-            std::fs::write(Memory::path(folder.path()), &frozen[..cut]).unwrap();
-            assert!(Memory::load(folder.path()).is_err(), "{cut}");
+            std::fs::write(MemberMemory::path(folder.path()), &frozen[..cut]).unwrap();
+            assert!(MemberMemory::load(folder.path()).is_err(), "{cut}");
         }
     }
 
     #[test]
     fn a_member_that_cannot_be_read_keeps_its_last_position_and_its_time() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let first = record(&mut memory, &mut world, at(40));
         let hung =
             record(&mut memory, &mut world, Attempt::Failed { why: None, is_stopped: false });
@@ -581,7 +581,7 @@ mod tests {
 
     #[test]
     fn an_alarm_keeps_its_start_until_it_ends_or_the_agent_was_away() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let mut since = |world: &mut World, reading| {
             let note = record(&mut memory, world, Attempt::Running(reading));
             note.reading.alarms.first().and_then(|alarm| alarm.since)
@@ -598,7 +598,7 @@ mod tests {
 
     #[test]
     fn a_member_that_cannot_be_read_or_is_stopped_has_no_alarms() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         for attempt in [
             Attempt::Failed { why: None, is_stopped: false },
             Attempt::Disk(Reading::default()),
@@ -612,7 +612,7 @@ mod tests {
 
     #[test]
     fn a_fall_is_reported_until_it_is_made_up_or_a_decision_explains_it() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let mut highest = |world: &mut World, position| {
             record(&mut memory, world, at(position)).highest.map(|(position, _)| position)
         };
@@ -625,7 +625,7 @@ mod tests {
 
     #[test]
     fn a_settled_token_outdates_no_reading_before_or_after_the_log_reaches_its_number() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let cluster: ClusterId = CLUSTER.parse().unwrap();
         let value = "readmitted 1.1 host1 /var/lib/n1".to_owned();
         let entry = Entry::new(Stamp::new(1, 31), Some(value));
@@ -661,7 +661,7 @@ mod tests {
     #[test]
     fn an_agent_that_was_down_during_a_restore_takes_no_new_decision_for_a_lost_one() {
         let [mut lost, mut isolated, mut declared] = [(); 3].map(|()| World::new());
-        let mut memory = Memory::default();
+        let mut memory = MemberMemory::default();
         declare_n1(&mut lost);
         assert_eq!(record(&mut memory, &mut lost, at(40)).joined, 1);
         isolated.restore(2);
@@ -679,7 +679,7 @@ mod tests {
 
     #[test]
     fn foreign_data_becomes_the_history_only_by_an_effective_declaration() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let mut start = |world: &mut World, attempt: fn(Reading) -> Attempt, history: &str| {
             let mut data = Reading::at(Some(40));
             data.history = history.parse().ok();
@@ -697,7 +697,7 @@ mod tests {
 
     #[test]
     fn a_survivor_that_stops_before_its_new_mark_starts_only_on_the_declared_data() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let data = |position| {
             let mut data = Reading::at(Some(position));
             (data.history, data.flushed) = ("a".parse().ok(), Some(position));
@@ -713,14 +713,14 @@ mod tests {
             record(&mut memory, &mut world, Attempt::Disk(data(position)));
             let folder = tempfile::tempdir().unwrap();
             memory.save(folder.path()).unwrap();
-            Memory::load(folder.path()).unwrap().known.start()
+            MemberMemory::load(folder.path()).unwrap().known.start()
         });
         assert_eq!(starts, [Start::Waits, Start::Waits, Start::Allowed]);
     }
 
     #[test]
     fn the_evidence_for_a_join_ends_once_the_member_has_run() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let mut joining = Reading::at(Some(7));
         joining.participating = Some(false);
         let empty = || Attempt::Disk(Reading::at(Some(0)));
@@ -736,7 +736,7 @@ mod tests {
 
     #[test]
     fn a_stopped_member_keeps_no_decision_number_of_a_lost_log() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
         world.decide(&repair, None);
         assert_eq!(record(&mut memory, &mut world, at(40)).decided, 1);
@@ -749,7 +749,7 @@ mod tests {
 
     #[test]
     fn lazy_flushing_is_remembered_until_a_clean_stop_or_a_durable_run() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let data = |copies: Option<u32>, takes_part: bool| {
             let mut data = Reading::at(Some(40));
             (data.copies, data.participating) = (copies, Some(takes_part));
@@ -770,7 +770,7 @@ mod tests {
 
     #[test]
     fn a_member_is_idle_only_after_a_few_seconds_without_participating() {
-        let (mut memory, mut world) = (Memory::default(), World::new());
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let idle = [false, false, false, false, true].map(|participating| {
             let mut reading = Reading::default();
             reading.participating = Some(participating);

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 pub(crate) use self::chain::{ChainSight, MemberWatch, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::finding::{DiskCheck, check_disk, gate_finding};
 pub(crate) use self::forecast::{Discard, Forecast};
-pub(crate) use self::memory::{Attempt, Doubt, Memory};
+pub(crate) use self::memory::{Attempt, Doubt, MemberMemory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
@@ -36,7 +36,7 @@ pub(crate) struct Readings {
     pub(crate) quorum: Arc<dyn Quorum>,
     pub(crate) view: watch::Receiver<View>,
     pub(crate) clock: Clock,
-    pub(crate) memory: watch::Receiver<Memory>,
+    pub(crate) memory: watch::Receiver<MemberMemory>,
 }
 
 fn unverified() -> Unanswered {

@@ -10,7 +10,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_node::app::rehearsal::{Plan, SANDBOX_MARK};
+use quorate_node::app::rehearsal::{SANDBOX_MARK, SandboxPlan};
 
 use super::rights::{Namespaces, Rights};
 use crate::lab::process::{self, ANNOUNCE, FirstProcess};
@@ -47,7 +47,7 @@ fn printed(command: &mut Command) -> io::Result<String> {
 
 impl Mirror {
     /// Builds the mirror, with the copies of the data in the new directory `scratch`.
-    pub(super) fn create(agent: &Rights, plan: &Plan, scratch: &Path) -> io::Result<Self> {
+    pub(super) fn create(agent: &Rights, plan: &SandboxPlan, scratch: &Path) -> io::Result<Self> {
         // A shell that waits for a child also reaps the orphans.
         let waits = format!("{ANNOUNCE} && cat >/dev/null; exit");
         let mut launcher = agent.namespaces.enter();
@@ -76,7 +76,7 @@ impl Mirror {
         printed(function(&mut self.namespaces.enter(), name).args(arguments))
     }
 
-    fn mount(&self, agent: &Rights, plan: &Plan) -> io::Result<()> {
+    fn mount(&self, agent: &Rights, plan: &SandboxPlan) -> io::Result<()> {
         let mut mounts = view::mounts(&agent.pid.to_string())?;
         let is_kernels =
             |path: &Path| ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));

@@ -37,7 +37,7 @@ use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
-use crate::reading::{Memory, Readings};
+use crate::reading::{MemberMemory, Readings};
 #[doc(inline)]
 pub use crate::reading::{is_foreign, is_superseded, loss_of_surviving};
 
@@ -79,9 +79,9 @@ impl Preflighter {
     /// that check-ins carry its progress. `data_dir` is the agent's data directory.
     #[must_use]
     pub fn new(executor: &Executor, link: Link, data_dir: &Path) -> Self {
-        let remembered = Memory::load(data_dir).unwrap_or_else(|why| {
+        let remembered = MemberMemory::load(data_dir).unwrap_or_else(|why| {
             tracing::warn!(%why, "the member's last reading is unknown until it can be read again");
-            Memory::default()
+            MemberMemory::default()
         });
         let (memory, shared) = watch::channel(remembered);
         let readings = Readings { memory: shared, ..executor.readings() };

@@ -25,7 +25,7 @@ use crate::action::DiskError;
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
 use crate::observe::own_health::OwnRead;
-use crate::reading::{Attempt, Doubt, Memory, Readings, gate_finding};
+use crate::reading::{Attempt, Doubt, MemberMemory, Readings, gate_finding};
 
 /// An unchanged reading is signed again after this time, so that every check-in of a quiet agent renews it.
 const RENEW_AFTER: Span = Span::from_millis(1_500);
@@ -71,7 +71,7 @@ enum Disk {
 
 pub(super) struct Poller {
     pub(super) readings: Readings,
-    pub(super) memory: watch::Sender<Memory>,
+    pub(super) memory: watch::Sender<MemberMemory>,
     pub(super) signer: Arc<NoteSigner>,
     pub(super) adapters: Adapters,
     pub(super) data_dir: PathBuf,

@@ -19,7 +19,7 @@ use crate::action::PREFLIGHT_MAX;
 use crate::adapters::Adapters;
 use crate::consent::Rule;
 use crate::host::held::{self, HeldFile};
-use crate::reading::{Memory, Readings, discards_data};
+use crate::reading::{MemberMemory, Readings, discards_data};
 
 /// The time in which a result reaches the agent's own reading.
 const REPORT_MAX: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ pub(super) async fn read_for_dry_run(
     let has_result = |note: &ReadingNote| {
         note.observed > read && note.reading.known_problem() != Some(ReadingProblem::Pending)
     };
-    let reported = memory.wait_for(|memory: &Memory| memory.note().is_some_and(has_result));
+    let reported = memory.wait_for(|memory: &MemberMemory| memory.note().is_some_and(has_result));
     drop(tokio::time::timeout(REPORT_MAX, reported).await);
 }
 

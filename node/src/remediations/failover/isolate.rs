@@ -12,7 +12,7 @@ use quorate_attest::remediation::Kind;
 use super::device::Power;
 use super::fence::{Fence, POLL};
 use super::replication::Group;
-use super::survey::Survey;
+use super::survey::ReplicationSurvey;
 use crate::action::fencing::{self, ATTEST_PARAM, GATE_PARAM};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
@@ -129,7 +129,8 @@ impl Isolate {
             )),
             (Succession::Missed | Succession::Replaced, Some(group)) => {
                 let survey =
-                    Survey::take((group, &self.fence), std::slice::from_ref(own), ASK).await;
+                    ReplicationSurvey::take((group, &self.fence), std::slice::from_ref(own), ASK)
+                        .await;
                 let primary = survey.primary()?;
                 group.driver.can_demote(primary)?;
                 Ok(Return::Demoted(group, primary.cloned()))

@@ -8,7 +8,7 @@ use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 
 use super::fence::{Fence, POLL};
 use super::replication::Group;
-use super::survey::Survey;
+use super::survey::ReplicationSurvey;
 use crate::log::trust::Succession;
 use crate::member::wait::Wait;
 
@@ -38,7 +38,7 @@ pub(super) async fn final_readings(
 pub(super) async fn measure(
     (group, fence): (&Group, &Fence),
     lost: &[MemberId],
-    (survey, next): (&Survey, &MemberId),
+    (survey, next): (&ReplicationSurvey, &MemberId),
 ) -> Loss {
     let readings = final_readings((group, fence), lost).await;
     let readings = readings.inspect_err(|why| tracing::warn!(why, "the data loss is unknown"));

@@ -16,7 +16,7 @@ use super::detect::Watch;
 use super::fence::{Fence, POLL, attest_instead};
 use super::loss;
 use super::replication::Group;
-use super::survey::Survey;
+use super::survey::ReplicationSurvey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
@@ -75,8 +75,8 @@ impl Promote {
         }
     }
 
-    pub(super) async fn survey(&self, lost: &[MemberId], deadline: Duration) -> Survey {
-        Survey::take((&self.group, &self.fence), lost, deadline).await
+    pub(super) async fn survey(&self, lost: &[MemberId], deadline: Duration) -> ReplicationSurvey {
+        ReplicationSurvey::take((&self.group, &self.fence), lost, deadline).await
     }
 
     /// Returns the next primary. A member that is one already counts only if an earlier failover
@@ -85,7 +85,7 @@ impl Promote {
         &self,
         action: &Action,
         lost: &[MemberId],
-        survey: &Survey,
+        survey: &ReplicationSurvey,
     ) -> Result<MemberId, String> {
         survey.is_complete()?;
         let wanted = action.param(TO_PARAM);
@@ -109,7 +109,7 @@ impl Promote {
         &self,
         action: &Action,
         lost: &[MemberId],
-        survey: &Survey,
+        survey: &ReplicationSurvey,
     ) -> Result<MemberId, String> {
         let next = self.successor(action, lost, survey)?;
         if self.group.driver.is_local() && next != self.fence.own {
@@ -152,7 +152,7 @@ impl Promote {
         &self,
         action: &Action,
         lost: &[MemberId],
-        (survey, accepts): (&Survey, bool),
+        (survey, accepts): (&ReplicationSurvey, bool),
     ) -> Result<(), String> {
         let is_fenced = lost.iter().all(|member| self.fence.is_fenced(member));
         // Standbys may already follow the primary of an earlier attempt.
@@ -167,7 +167,7 @@ impl Promote {
         &self,
         action: &Action,
         lost: &[MemberId],
-        next: (&Survey, &MemberId),
+        next: (&ReplicationSurvey, &MemberId),
     ) -> Result<(), Execution> {
         let loss = loss::measure((&self.group, &self.fence), lost, next).await;
         let accepted = AcceptedLoss::among(&action.params);
@@ -190,7 +190,7 @@ impl Promote {
     /// Makes the other standbys and the clients follow `next`, and says what was done.
     async fn regroup(
         &self,
-        survey: &Survey,
+        survey: &ReplicationSurvey,
         next: &MemberId,
         order: &Order,
     ) -> Result<String, String> {
@@ -220,7 +220,7 @@ impl Promote {
         &self,
         action: &Action,
         deadline: Duration,
-    ) -> Result<(Vec<Precondition>, Survey), PrepareRefused> {
+    ) -> Result<(Vec<Precondition>, ReplicationSurvey), PrepareRefused> {
         let lost = self.lost(action)?;
         // A lost region may still answer here; the operators have decided to give it up.
         let probed = if action.kind == Kind::Failover { lost.as_slice() } else { &[] };
@@ -255,7 +255,7 @@ impl Promote {
         &self,
         action: &Action,
         deadline: Duration,
-    ) -> Result<(Preflight, Survey), PrepareRefused> {
+    ) -> Result<(Preflight, ReplicationSurvey), PrepareRefused> {
         let lost = self.lost(action)?;
         // The executor computes the loss from the readings that it fetches after this.
         let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
@@ -298,7 +298,11 @@ impl Promote {
     }
 
     /// Checks that exactly one member is the primary, has the witness's data, and serves.
-    async fn is_settled(&self, survey: &Survey, before: &Witness) -> Result<String, String> {
+    async fn is_settled(
+        &self,
+        survey: &ReplicationSurvey,
+        before: &Witness,
+    ) -> Result<String, String> {
         survey.is_complete()?;
         let primary = survey.primary()?.ok_or("no member is the primary")?;
         let position = survey.status(primary).and_then(|status| status.reading.position);
@@ -318,7 +322,7 @@ impl Promote {
 fn prepared(
     (action, plan): (&Action, &Plan),
     preconditions: Vec<Precondition>,
-    survey: &Survey,
+    survey: &ReplicationSurvey,
 ) -> Prepared {
     let furthest = survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
     let witness = survey.witness().with(POSITION, furthest);

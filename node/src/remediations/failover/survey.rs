@@ -20,9 +20,9 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// The answers of all members that are neither fenced nor about to be.
 #[derive(Debug)]
-pub(super) struct Survey(BTreeMap<MemberId, Result<Status, String>>);
+pub(super) struct ReplicationSurvey(BTreeMap<MemberId, Result<Status, String>>);
 
-impl Survey {
+impl ReplicationSurvey {
     pub(super) async fn take(
         (group, fence): (&Group, &Fence),
         except: &[MemberId],
@@ -167,9 +167,9 @@ impl Survey {
 mod tests {
     use super::*;
 
-    fn survey(statuses: &[&str]) -> Survey {
+    fn survey(statuses: &[&str]) -> ReplicationSurvey {
         let names = (1..).map(|at| format!("n{at}").parse::<MemberId>().unwrap());
-        Survey(names.zip(statuses.iter().map(|text| Status::parse(text))).collect())
+        ReplicationSurvey(names.zip(statuses.iter().map(|text| Status::parse(text))).collect())
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
         assert!(survey(&["primary 1"]).successor(None, 0).is_err());
     }
 
-    fn second(survey: &mut Survey) -> &mut Status {
+    fn second(survey: &mut ReplicationSurvey) -> &mut Status {
         survey.0.values_mut().nth(1).unwrap().as_mut().unwrap()
     }
 

@@ -31,7 +31,7 @@ struct Plans {
 }
 
 #[derive(Debug, Default)]
-struct Memory {
+struct HaltMemory {
     /// The height at which a setting has halted the node.
     halted_at: Option<u64>,
 }
@@ -42,7 +42,7 @@ pub(super) struct HaltWatch {
     home: Option<PathBuf>,
     command: Arc<[String]>,
     /// Held during a reading, so that a disk that hangs blocks only one thread.
-    memory: Arc<Mutex<Memory>>,
+    memory: Arc<Mutex<HaltMemory>>,
 }
 
 impl Plans {
@@ -97,7 +97,7 @@ fn by_setting(name: &str) -> Option<Trouble> {
     Trouble::new(cause::PLANNED_HALT, format!("it has reached its {name}"), cure)
 }
 
-impl Memory {
+impl HaltMemory {
     fn of_running(&mut self, plans: &Plans, height: u64, is_overdue: bool) -> Option<Trouble> {
         let early = u64::from(is_overdue);
         // A process that is further on has started without this setting.
@@ -158,7 +158,7 @@ impl HaltWatch {
     async fn judge(
         &self,
         deadline: Duration,
-        judge: impl FnOnce(&mut Memory, &Plans) -> Option<Trouble> + Send + 'static,
+        judge: impl FnOnce(&mut HaltMemory, &Plans) -> Option<Trouble> + Send + 'static,
     ) -> Option<Trouble> {
         let (home, command) = (self.home.clone(), Arc::clone(&self.command));
         let judged = async {
@@ -207,17 +207,18 @@ mod tests {
     #[test]
     fn an_upgrade_explains_nothing_before_or_after_its_height() {
         let plans = Plans { upgrade: Some(("v2".to_owned(), 90)), ..Plans::default() };
-        let running = |height, late| Memory::default().of_running(&plans, height, late).is_some();
+        let running =
+            |height, late| HaltMemory::default().of_running(&plans, height, late).is_some();
         assert_eq!([88, 89, 90, 91].map(|at| running(at, true)), [false, true, true, false]);
         assert!(!running(89, false));
-        let stopped = |height| Memory::default().of_stopped(&plans, height).is_some();
+        let stopped = |height| HaltMemory::default().of_stopped(&plans, height).is_some();
         assert_eq!([50, 88, 90, 91].map(stopped), [false, true, true, false]);
     }
 
     #[test]
     fn a_halt_by_a_setting_lasts_until_the_chain_goes_on() {
         let (set, unset) = (Plans { height: Some(70), ..Plans::default() }, Plans::default());
-        let mut memory = Memory::default();
+        let mut memory = HaltMemory::default();
         assert_eq!(memory.of_running(&set, 60, true), None, "an earlier stall is an outage");
         assert_eq!(memory.of_stopped(&set, 60), None, "and so is an earlier crash");
         assert_eq!(detail(memory.of_stopped(&set, 69)), "it has reached its halt-height");

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::consensus_log::{self, Round};
 use super::reading::{GIVE_KEY, NO_KEY};
-use super::survey::Survey;
+use super::survey::ValidatorSurvey;
 use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
 use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
 use crate::host::patience;
@@ -25,7 +25,7 @@ pub(super) const STALL_BLOCKS: u32 = 14;
 impl NeoAdapter {
     /// Checks whether the node of `member` alone has lost the others. Only its own agent can count its
     /// peers, and does so again before the effect.
-    fn alone(&self, chain: &Survey<'_>, member: &str) -> Vec<Precondition> {
+    fn alone(&self, chain: &ValidatorSurvey<'_>, member: &str) -> Vec<Precondition> {
         let Some(height) = chain.height_of(member) else {
             let fact = format!("{member} does not answer");
             return vec![Precondition::new("no-peers", ConditionResult::Unknown, fact)];
@@ -75,7 +75,7 @@ impl NeoAdapter {
 
     /// Returns the preconditions for restarting a validator's consensus. They hold only if this agent
     /// has watched its own node stand at `height`, so no other agent's word can fake a stall.
-    pub(super) fn stalled(&self, chain: &Survey<'_>, height: u64) -> Vec<Precondition> {
+    pub(super) fn stalled(&self, chain: &ValidatorSurvey<'_>, height: u64) -> Vec<Precondition> {
         let (needed, live) = (chain.needed(), chain.live().count());
         let Some(own) = &chain.own else {
             let why = format!("{} does not answer its agent", self.own.member);
@@ -173,7 +173,7 @@ impl NeoAdapter {
     }
 
     /// Finds that this node alone has lost its peers.
-    pub(super) fn isolation(&self, chain: &Survey<'_>) -> Option<Finding> {
+    pub(super) fn isolation(&self, chain: &ValidatorSurvey<'_>) -> Option<Finding> {
         let target = self.own_target().parse().ok()?;
         let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
         let is_alone = self.alone(chain, &self.own.member).iter().all(Precondition::holds);
@@ -183,7 +183,7 @@ impl NeoAdapter {
     pub(super) async fn conditions(
         &self,
         action: &Action,
-        chain: &Survey<'_>,
+        chain: &ValidatorSurvey<'_>,
     ) -> Result<Vec<Precondition>, PrepareRefused> {
         if action.kind == Kind::ResetPeers {
             let member = action.target.as_str().strip_prefix("member:").unwrap_or_default();

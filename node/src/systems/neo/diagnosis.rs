@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::consensus_log::{Round, Service};
 use super::message::Key;
 use super::stall::{Activity, Presence, Seat, Stall};
-use super::survey::Survey;
+use super::survey::ValidatorSurvey;
 use super::{HEIGHT, NeoAdapter};
 use crate::action::chain::OtherState;
 use crate::action::{Finding, Precondition};
@@ -34,7 +34,11 @@ impl Diagnosis {
 
 impl NeoAdapter {
     /// Lists the candidates of a stall, best first; none unless the own validator is to be restarted.
-    pub(super) async fn candidates(&self, chain: &Survey<'_>, height: u64) -> Option<Vec<Finding>> {
+    pub(super) async fn candidates(
+        &self,
+        chain: &ValidatorSurvey<'_>,
+        height: u64,
+    ) -> Option<Vec<Finding>> {
         Precondition::require(&self.stalled(chain, height)).ok()?;
         let diagnosis = self.diagnose(chain, height).await;
         let cure = diagnosis.stall.cure();
@@ -57,7 +61,7 @@ impl NeoAdapter {
     }
 
     /// Says who is missing after `height`, and what is tried or why nothing is.
-    pub(super) async fn explain(&self, chain: &Survey<'_>, height: u64) -> String {
+    pub(super) async fn explain(&self, chain: &ValidatorSurvey<'_>, height: u64) -> String {
         let diagnosis = self.diagnose(chain, height).await;
         let (stall, cure) = (&diagnosis.stall, diagnosis.stall.cure());
         let facts = stall.describe();
@@ -97,7 +101,7 @@ impl NeoAdapter {
         self.method(diagnosis, &config).err()
     }
 
-    pub(super) async fn diagnose(&self, chain: &Survey<'_>, height: u64) -> Diagnosis {
+    pub(super) async fn diagnose(&self, chain: &ValidatorSurvey<'_>, height: u64) -> Diagnosis {
         let log = self.round(height).await.ok();
         let (lacks_key, others) =
             (self.lacks_key(height, true).await, self.others.borrow().clone());
@@ -146,7 +150,7 @@ impl NeoAdapter {
     }
 
     /// Adds what the own validator's log shows, of itself and of the others.
-    fn add_log(&self, stall: &mut Stall, (log, own): (&Round, usize), chain: &Survey<'_>) {
+    fn add_log(&self, stall: &mut Stall, (log, own): (&Round, usize), chain: &ValidatorSurvey<'_>) {
         stall.add_commits(&log.commits);
         stall.has_proposal |= log.has_proposal;
         let hears_others = stall.seats.iter().any(|seat| seat.activity == Activity::Active);
@@ -173,7 +177,7 @@ impl NeoAdapter {
     /// except for the own validator, whose index its log may show.
     fn in_order<'a>(
         &self,
-        chain: &'a Survey<'_>,
+        chain: &'a ValidatorSurvey<'_>,
         keys: &[Key],
         own_index: Option<usize>,
     ) -> Vec<(&'a str, Option<u64>)> {

@@ -15,7 +15,7 @@ use super::consensus_log::{self, Round};
 use super::diagnosis::Diagnosis;
 use super::guide::Guide;
 use super::stall::Cure;
-use super::survey::Survey;
+use super::survey::ValidatorSurvey;
 use super::{NeoAdapter, NeoGoConfig};
 use crate::action::{Execution, Precondition};
 use crate::host::Running;
@@ -150,7 +150,7 @@ impl NeoAdapter {
     /// Restarts the own validator in the stall after `height`, and answers before `end`.
     pub(super) async fn restart_consensus(
         &self,
-        chain: &Survey<'_>,
+        chain: &ValidatorSurvey<'_>,
         height: u64,
         end: Instant,
     ) -> Execution {

@@ -10,7 +10,7 @@ use crate::action::chain::{Other, OtherState};
 use crate::host::patience;
 
 #[derive(Debug, Clone)]
-pub(super) struct Survey<'a> {
+pub(super) struct ValidatorSurvey<'a> {
     /// The own node, if it answers.
     pub(super) own: Option<NodeStatus>,
     /// Every node in the order of the configuration, with the height that it claims if it runs.
@@ -25,7 +25,7 @@ pub(super) struct Survey<'a> {
 }
 
 impl NeoAdapter {
-    pub(super) async fn survey(&self, deadline: Duration) -> Survey<'_> {
+    pub(super) async fn survey(&self, deadline: Duration) -> ValidatorSurvey<'_> {
         let own = patience::timeout(deadline.min(ASK), Box::pin(self.rpc.says())).await;
         let own = own.ok().flatten();
         let peers = self.name_peers(own.as_ref().map_or(&[][..], |own| &own.peers)).await;
@@ -56,7 +56,7 @@ impl NeoAdapter {
                 && (others.get(&node.member).is_some() || self.is_heard(&node.member, own))
         };
         let level = nodes.iter().filter(is_level).count();
-        Survey { own, nodes, linked, confirmed: others.height, level }
+        ValidatorSurvey { own, nodes, linked, confirmed: others.height, level }
     }
 
     /// Returns whether `member` is sending messages for the block that the `own` node waits for.
@@ -79,7 +79,7 @@ impl NeoAdapter {
     }
 }
 
-impl Survey<'_> {
+impl ValidatorSurvey<'_> {
     /// Returns the heights of the validators that run.
     pub(super) fn live(&self) -> impl Iterator<Item = u64> {
         self.nodes.iter().filter(|(node, _)| node.validator).filter_map(|(_, height)| *height)

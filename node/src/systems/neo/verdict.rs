@@ -9,7 +9,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
-use super::survey::Survey;
+use super::survey::ValidatorSurvey;
 use super::{ASK, HEIGHT, NeoAdapter};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 use crate::host::patience;
@@ -29,7 +29,7 @@ const CATCH_UP: Duration = Duration::from_secs(90);
 const IN_FLIGHT: Duration = Duration::from_secs(1);
 
 impl NeoAdapter {
-    pub(super) fn witness(&self, chain: &Survey<'_>) -> Witness {
+    pub(super) fn witness(&self, chain: &ValidatorSurvey<'_>) -> Witness {
         let height = chain.height();
         let top = chain.own.as_ref().filter(|own| Some(own.height) == height);
         let value = |text: Option<String>| text.map_or(Measure::Unreachable, Measure::Value);
@@ -61,7 +61,7 @@ impl NeoAdapter {
             .then(|| format!("{} has {found} at height {height}, not {hash}", self.own.member))
     }
 
-    fn judge(&self, kind: Kind, before: &Witness, chain: &Survey<'_>) -> (Effect, String) {
+    fn judge(&self, kind: Kind, before: &Witness, chain: &ValidatorSurvey<'_>) -> (Effect, String) {
         let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
         let Some(height) = height else {
             return (Effect::Inconclusive, "the witness has no height".into());
@@ -143,7 +143,7 @@ impl NeoAdapter {
     }
 
     /// Returns whether the chain still stands at the witness's height, and the own validator has committed.
-    async fn has_committed_since(&self, before: &Witness, chain: &Survey<'_>) -> bool {
+    async fn has_committed_since(&self, before: &Witness, chain: &ValidatorSurvey<'_>) -> bool {
         let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
         match height.filter(|height| chain.height() == Some(*height)) {
             Some(height) => self.has_committed(height).await == Ok(true),

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::observe::own_health::OwnHealth;
-use crate::reading::{Memory, Readings};
+use crate::reading::{MemberMemory, Readings};
 
 /// A position that only moves is saved after this time.
 const SAVE_AFTER: Span = Span::from_secs(5);
@@ -26,7 +26,7 @@ const REPEAT_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Saves `memory` whenever it has changed. Runs for ever.
-pub(super) async fn save(memory: &watch::Sender<Memory>, data_dir: &Path) {
+pub(super) async fn save(memory: &watch::Sender<MemberMemory>, data_dir: &Path) {
     let mut changes = memory.subscribe();
     let mut saved = changes.borrow().clone();
     let mut has_failed = false;
@@ -48,7 +48,7 @@ pub(super) async fn save(memory: &watch::Sender<Memory>, data_dir: &Path) {
 }
 
 /// A position that only moves is saved every few seconds, and an idle member's never.
-fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
+fn needs_saving(memory: &MemberMemory, saved: &MemberMemory) -> bool {
     let has_moved = memory.note().zip(saved.note()).is_some_and(|(new, old)| {
         (new.reading.position != old.reading.position || memory.marked() != saved.marked())
             && new.observed.distance(old.observed) >= SAVE_AFTER
@@ -59,7 +59,7 @@ fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
 /// Sends only the health, for a member that no adapter can read. Runs for ever.
 pub(super) async fn share_health(readings: &Readings, health: &OwnHealth, signer: &NoteSigner) {
     drop(health.changes().wait_for(Option::is_some).await);
-    let memory = watch::Sender::new(Memory::default());
+    let memory = watch::Sender::new(MemberMemory::default());
     memory.send_modify(|it| it.set_replication(Replication::Unguarded));
     let readings = Readings { memory: memory.subscribe(), ..readings.clone() };
     let mut changes = memory.subscribe();
@@ -74,7 +74,7 @@ pub(super) async fn share_health(readings: &Readings, health: &OwnHealth, signer
 
 /// Exchanges `memory` with the coordinators, and looks for the evidence that clears a finding. Runs for ever.
 pub(super) async fn share(
-    memory: &watch::Sender<Memory>,
+    memory: &watch::Sender<MemberMemory>,
     readings: &Readings,
     health: &OwnHealth,
     signer: &NoteSigner,
@@ -118,7 +118,7 @@ impl Sharing {
     /// Makes an exchange if one is due.
     async fn send(
         &mut self,
-        memory: &watch::Sender<Memory>,
+        memory: &watch::Sender<MemberMemory>,
         (readings, history): (&Readings, &History),
         signer: &NoteSigner,
     ) {
@@ -141,7 +141,7 @@ impl Sharing {
     /// or `None` if none has answered.
     async fn exchange(
         &mut self,
-        memory: &watch::Sender<Memory>,
+        memory: &watch::Sender<MemberMemory>,
         (readings, history): (&Readings, &History),
         signer: &NoteSigner,
     ) -> Option<bool> {
@@ -186,7 +186,7 @@ impl Sharing {
     /// Clears the finding if the cluster has served without the member since it.
     async fn clear(
         &mut self,
-        memory: &watch::Sender<Memory>,
+        memory: &watch::Sender<MemberMemory>,
         readings: &Readings,
         history: &History,
     ) {
@@ -207,7 +207,7 @@ impl Sharing {
 
 /// The last exchange. An idle agent makes no further one.
 struct Sent {
-    memory: Memory,
+    memory: MemberMemory,
     charter: CharterId,
     at: Instant,
     /// The pause before it is repeated, unless every coordinator has kept the note.
@@ -215,7 +215,7 @@ struct Sent {
 }
 
 impl Sent {
-    fn is_outdated_by(&self, own: &Memory) -> bool {
+    fn is_outdated_by(&self, own: &MemberMemory) -> bool {
         let (known, age) = (own.known(), self.at.elapsed());
         let needs_others = known.finding.is_some()
             || known.mark.is_none() && known.replication != Replication::Unguarded;

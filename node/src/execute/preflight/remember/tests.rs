@@ -118,14 +118,14 @@ fn running(position: u64) -> Reading {
 struct Agent {
     world: World,
     fake: Arc<FakeCoordinators>,
-    memory: watch::Sender<Memory>,
+    memory: watch::Sender<MemberMemory>,
     readings: Readings,
     sharing: Sharing,
 }
 
 impl Agent {
     fn new(keepers: usize) -> Self {
-        let (world, memory) = (World::new(), watch::Sender::new(Memory::default()));
+        let (world, memory) = (World::new(), watch::Sender::new(MemberMemory::default()));
         let fake =
             Arc::new(FakeCoordinators(watch::Sender::new(Held { keepers, ..Held::default() })));
         // The others are read later than n1, by more than the skew.
@@ -187,7 +187,7 @@ async fn an_idle_agent_is_silent_and_seldom_repeats_a_mark_that_a_coordinator_la
 async fn an_agent_without_its_memory_takes_the_mark_back_and_waits_for_the_others_to_catch_up() {
     let mut agent = Agent::new(3);
     agent.play(Attempt::Running(running(40)), 2).await;
-    agent.memory.send_modify(|it| *it = Memory::default());
+    agent.memory.send_modify(|it| *it = MemberMemory::default());
     agent.sharing = Sharing::default();
     for (lagging, newest, start) in [(30, 50, Start::Waits), (50, 70, Start::Joins)] {
         agent.others_run([("n2", lagging), ("n3", newest)]);
@@ -207,7 +207,7 @@ async fn health_is_sent_once_for_each_change_and_keeps_its_member_list_across_a_
         agent.sharing.set_health(Some(listed.clone()));
         assert_eq!(agent.play(Attempt::Running(running(40)), 9).await, calls);
     }
-    agent.memory.send_modify(|it| *it = Memory::default());
+    agent.memory.send_modify(|it| *it = MemberMemory::default());
     agent.sharing = Sharing { health: Some(bare), ..Sharing::default() };
     assert_eq!(agent.play(Attempt::Running(running(40)), 3).await, 2);
     assert_eq!(agent.fake.0.borrow().marks[0].statement.health, Some(listed));

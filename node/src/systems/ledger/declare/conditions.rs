@@ -7,7 +7,7 @@ use super::super::LedgerAdapter;
 use super::super::cluster::{NodeStatus, Version};
 use super::Declare;
 use super::act::{Declaration, Method};
-use super::measure::Survey;
+use super::measure::NodeSurvey;
 use crate::action::{Action, ConditionResult, Precondition};
 use crate::host::join::join_all;
 use crate::member::text::list;
@@ -20,7 +20,7 @@ impl LedgerAdapter {
         &self,
         declared: &Declaration,
         silent: impl Iterator<Item = &'a String>,
-        now: &Survey<'_>,
+        now: &NodeSurvey<'_>,
         each: Duration,
     ) -> Vec<Precondition> {
         let mut conditions = join_all(silent.map(|member| self.silent(member, each))).await;
@@ -103,7 +103,7 @@ fn voters(says: &NodeStatus) -> BTreeSet<u64> {
 
 /// Checks that the responding voters are no majority, and that none of them follows another responding node. A node's
 /// leader field alone proves nothing, because that leader may be dead.
-fn no_quorum(own: &NodeStatus, now: &Survey<'_>) -> Precondition {
+fn no_quorum(own: &NodeStatus, now: &NodeSurvey<'_>) -> Precondition {
     let voters = voters(own);
     let live: BTreeSet<u64> = now.cluster.live().map(|(_, says)| says.id).collect();
     let answering = voters.intersection(&live).count();
@@ -114,7 +114,7 @@ fn no_quorum(own: &NodeStatus, now: &Survey<'_>) -> Precondition {
 }
 
 /// Checks that no responding node is ahead of the survivor, and that the survivor still has its witnessed data.
-fn longest(declared: &Declaration, own: &NodeStatus, now: &Survey<'_>) -> Precondition {
+fn longest(declared: &Declaration, own: &NodeStatus, now: &NodeSurvey<'_>) -> Precondition {
     let have = |vault| own.tips.get(vault).map_or(0, |tip| tip.height);
     let mut facts = Vec::new();
     for (node, says) in now.cluster.live() {

@@ -21,14 +21,14 @@ pub(super) const PROCESS: &str = "process";
 const NOT_EVIDENCE: &str = "chain_break";
 
 /// All that is known of the cluster now.
-pub(super) struct Survey<'a> {
+pub(super) struct NodeSurvey<'a> {
     pub(super) cluster: Cluster<'a>,
     survivor: String,
     /// The measured data of the survivor and the seat.
     held: Witness,
 }
 
-impl Survey<'_> {
+impl NodeSurvey<'_> {
     pub(super) fn survivor(&self) -> Option<(&Node, &NodeStatus)> {
         self.cluster.of(&self.survivor)
     }
@@ -54,7 +54,7 @@ impl LedgerAdapter {
         declare: &Declare,
         declared: &Declaration,
         each: Duration,
-    ) -> Survey<'_> {
+    ) -> NodeSurvey<'_> {
         let cluster = super::super::cluster::ask(&self.nodes, self.caller, each).await;
         let seat = match &declared.method {
             Method::Reseat(seat) => Some(seat.member.as_str()),
@@ -64,7 +64,7 @@ impl LedgerAdapter {
         let asked = holders.into_iter().flatten().filter_map(|member| cluster.of(member));
         let asked = asked.map(|(node, says)| self.held(declare, node, says, each));
         let held = join_all(asked).await.iter().fold(Witness::default(), Witness::merged);
-        Survey { cluster, survivor: declared.survivor.clone(), held }
+        NodeSurvey { cluster, survivor: declared.survivor.clone(), held }
     }
 
     async fn held(

@@ -9,7 +9,7 @@ use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version, parse};
 use super::super::replica::Comparison;
 use super::act::{Declaration, Method, Seat};
-use super::measure::{PROCESS, Survey, sample_name};
+use super::measure::{NodeSurvey, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 use crate::member::text::list;
@@ -57,7 +57,7 @@ impl LedgerAdapter {
         declare: &Declare,
         declared: &Declaration,
         prepared: &Prepared,
-        now: &Survey<'_>,
+        now: &NodeSurvey<'_>,
         after: &Witness,
     ) -> (Effect, String) {
         let before = &prepared.witness;
@@ -92,7 +92,7 @@ impl LedgerAdapter {
         declare: &Declare,
         (declared, seat): (&Declaration, &Seat),
         prepared: &Prepared,
-        (now, after): (&Survey<'_>, &Witness),
+        (now, after): (&NodeSurvey<'_>, &Witness),
         comparison: &mut Comparison,
     ) -> (Effect, String) {
         let (before, survivor) = (&prepared.witness, &declared.survivor);
