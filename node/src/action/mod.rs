@@ -22,16 +22,15 @@ pub mod role;
 mod snapshots;
 pub mod witness;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use borsh::{BorshDeserialize, BorshSerialize};
 use futures::FutureExt as _;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::{AdapterName, Digest, MemberId, ProposalId, Word};
+use quorate_attest::id::{AdapterName, Digest, ProposalId, Word};
 use quorate_attest::number::FencingToken;
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::{PLANNED_PARAM, Param, Proposal};

@@ -20,4 +20,4 @@ pub use crate::remediations::data;
 pub use crate::remediations::declare::readmit::{ReadmitAdapter, seat_conditions};
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
 pub use crate::remediations::restart::process::ProcessAdapter;
-pub use crate::remediations::table::{AdapterConfigError, Table};
+pub use crate::remediations::table::AdapterConfigError;

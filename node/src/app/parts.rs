@@ -23,8 +23,8 @@ use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, StopDelivery};
 use crate::host::identity::HostIdentity;
 use crate::journal::JournalHandle;
+use crate::playbook::{Playbook, Registry};
 use crate::voter::vote::Guard;
-use crate::{Playbook, Registry};
 
 impl Gate {
     /// Creates the gate of the member that `config` names.

@@ -7,7 +7,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::ReadingProblem;
-use quorate_attest::reading::data::{DiskClass, Era, KnownData, Mark, Replication};
+use quorate_attest::reading::data::{DiskClass, Era, KnownData, Replication};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;

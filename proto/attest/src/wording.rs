@@ -8,8 +8,6 @@
 
 mod first_step;
 
-use std::fmt::{self, Display, Formatter};
-
 pub use self::first_step::FirstStep;
 use crate::id::Digest;
 

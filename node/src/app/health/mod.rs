@@ -19,7 +19,6 @@ use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::{Health, MemberCondition, Peer, Trouble, cause};
 use quorate_attest::reading::{self, Role};
-use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use tokio::sync::watch;
 use tokio::time::Instant;

@@ -84,7 +84,7 @@ impl Measurer {
         if let Some(discard) = Discard::of(charter, proposal, member) {
             let known = (&mut all, &self.readings, history);
             let forecast = Forecast::of((&discard, &action, member), &measured, known);
-            weighed = loss_checks(&forecast, charter, proposal);
+            weighed = loss_checks(&forecast, proposal);
             preflight.loss = Some(forecast.loss);
             measured.preconditions.extend(forecast.one_writer);
         } else if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
@@ -252,7 +252,7 @@ fn set_aside(member: &MemberId, all: &ClusterReadings) -> Option<String> {
 }
 
 /// Returns the checks that qualify the loss of `forecast`, and compare its extent with the voted one.
-fn loss_checks(forecast: &Forecast, charter: &Charter, proposal: &Proposal) -> Vec<Check> {
+fn loss_checks(forecast: &Forecast, proposal: &Proposal) -> Vec<Check> {
     let mut checks = Vec::new();
     if let Some(extent) = forecast.extent {
         checks.push(Check::new(CheckResult::Passed, EXTENT_CHECK, &extent.to_string()));

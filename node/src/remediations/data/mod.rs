@@ -49,7 +49,7 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
 
 pub(crate) use self::backups::BackupState;
-pub use self::backups::{Backups, Verified};
+pub use self::backups::Backups;
 pub use self::catalog::Catalog;
 pub(crate) use self::config::{NAME, directory_beside, repository_beside};
 pub(crate) use self::deployment::LogFacts;

@@ -145,7 +145,7 @@ impl Starts for FileAdapter {
             if held.as_ref().is_ok_and(|reading| reading.position == Some(0)) {
                 self.prepare_join(&donor.values, None).await?;
             } else if !matches!(Pending::read(&self.here.state)?, Some(Pending::Join(_))) {
-                let why = held.err().unwrap_or_else(|| "it already holds data".to_owned());
+                let why = held.map_or_else(String::from, |_| "it already holds data".to_owned());
                 return Err(format!("{why}; start it, or propose a rejoin"));
             }
         }

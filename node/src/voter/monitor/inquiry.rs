@@ -89,8 +89,11 @@ impl Inquiry {
             Ground::BuiltInOnly => adapter.is_built_in(),
             Ground::None => false,
         };
-        if !has_ground && !adapter.find(*kind, MEASURE).await.iter().any(|it| it.target == *target)
-        {
+        let found = match adapter.roles().detector.filter(|_| !has_ground) {
+            Some(detector) => detector.find(*kind, MEASURE).await,
+            None => Vec::new(),
+        };
+        if !has_ground && !found.iter().any(|it| it.target == *target) {
             return Err(format!(
                 "it measures no fault of {target} that {kind} remedies; operators decide"
             ));

@@ -2,7 +2,6 @@
 
 use quorate_attest::reading::ReadingProblem;
 use quorate_attest::remediation::Kind;
-use quorate_attest::wording;
 
 use super::decisions::{follow, votes};
 use super::look_again;
