@@ -602,6 +602,8 @@ pub const ALL: &[Mutant] = &[
         "an agent adopts data for one operator under older rules"),
     mutant("gate-reads-only-by-agent", "known-data", "gated-disks",
         "a gate whose agent is down starts its member on any disk"),
+    mutant("old-rules-start-actions", "authority", "old-rules",
+        "an agent starts an action that rules below version 4 have decided"),
     mutant("damaged-data-starts", "known-data", "random-disks",
         "emptied and rolled-back members start at once, and outvote the last copy"),
     mutant("foreign-data-starts", "known-data", "random-disks",

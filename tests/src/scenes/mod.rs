@@ -56,6 +56,7 @@ mod marks;
 mod missed_bans;
 mod offline;
 mod old_majority;
+mod old_rules;
 mod open_checks;
 mod other_adapter;
 mod parties;
@@ -162,6 +163,7 @@ pub const ALL: &[Scene] = &[
     scene("clock-step", "all wall clocks step an hour or a year ahead, and back", wrong_clocks::step),
     scene("time-reset", "the log is dated ahead, and operators reset its time", wrong_clocks::reset),
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
+    scene("old-rules", "a restart is decided before the upgrade of the rules", old_rules::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("gated-disks", "a gate meets intact, emptied, older and foreign data", wrong_data::play),
     scene("restarted-disks", "a restart is due on each class of disk", restarts_on_data::classes),
