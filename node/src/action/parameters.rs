@@ -77,7 +77,7 @@ impl Parameter {
 
     /// Restricts it to actions whose parameter `name` has this `value`.
     #[must_use]
-    pub const fn only_with(mut self, name: &'static str, value: &'static str) -> Self {
+    pub(crate) const fn only_with(mut self, name: &'static str, value: &'static str) -> Self {
         self.only_with = Some((name, value));
         self
     }
@@ -140,7 +140,7 @@ const DIRECTORY: &str = "the empty directory that it returns on";
 
 impl Parameters {
     /// No declared parameters: all are passed on.
-    pub const UNTOLD: Self = Self { kinds: &[], known: &[], hands_on: true };
+    pub(crate) const UNTOLD: Self = Self { kinds: &[], known: &[], hands_on: true };
 
     /// Declares kinds that take no parameters.
     #[must_use]

@@ -115,7 +115,7 @@ impl Permits {
     ///
     /// # Errors
     /// [`NotOffered`] as for [`Self::offer`].
-    pub fn forgo(&self, token: FencingToken) -> Result<(), NotOffered> {
+    pub(crate) fn forgo(&self, token: FencingToken) -> Result<(), NotOffered> {
         self.leave_armed(token, State::Forgone)
     }
 

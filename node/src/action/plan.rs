@@ -1,7 +1,8 @@
 //! The plan of an [`Action`]. [`quorate_attest::plan`] defines the text and its digests.
 
 use quorate_attest::id::AdapterName;
-pub use quorate_attest::plan::{Plan, PlanDiffers, ROLLBACK_PARAM, check, plan, undo_of};
+pub use quorate_attest::plan::{Plan, PlanDiffers, plan};
+pub(crate) use quorate_attest::plan::{ROLLBACK_PARAM, check, undo_of};
 
 use super::Action;
 

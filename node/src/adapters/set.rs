@@ -332,14 +332,14 @@ impl Adapters {
 
     /// Returns the adapter that executes `kind` here, and its parameters.
     #[must_use]
-    pub fn carrier(&self, kind: Kind) -> Option<Carrier> {
+    pub(crate) fn carrier(&self, kind: Kind) -> Option<Carrier> {
         let adapter = &self.by_kind.get(&kind)?.adapter;
         Some(Carrier { name: adapter.describe().system, parameters: adapter.parameters() })
     }
 
     /// Returns each adapter's description, by system.
     #[must_use]
-    pub fn described(&self) -> BTreeMap<String, Description> {
+    pub(crate) fn described(&self) -> BTreeMap<String, Description> {
         let described = self.by_kind.values().map(|listed| listed.adapter.describe());
         described.map(|one| (one.system.clone(), one)).collect()
     }

@@ -150,7 +150,7 @@ impl Outcome {
 /// The phase a report leaves its entry in (R10): `harmful` ends the decision for this agent too,
 /// whether or not a continuation will order the rollback.
 #[must_use]
-pub fn phase_after(report: &Report, rollback: Rollback) -> Phase {
+pub(crate) fn phase_after(report: &Report, rollback: Rollback) -> Phase {
     match report.finality(rollback) {
         Finality::Terminal | Finality::RollbackDue => Phase::Done,
         Finality::Open => Phase::Unknown,
@@ -159,7 +159,7 @@ pub fn phase_after(report: &Report, rollback: Rollback) -> Phase {
 
 /// Returns the report of an entry, read back from the signed bytes.
 #[must_use]
-pub fn report_of(entry: &Entry) -> Option<Report> {
+pub(crate) fn report_of(entry: &Entry) -> Option<Report> {
     let note = &entry.report.as_ref()?.note;
     let signed = quorate_attest::signed::Signed::<Report>::parse(note).ok()?;
     Some(signed.statement)
@@ -286,7 +286,7 @@ impl Reporter {
 
 /// Summarises a report in one line, for the agent's log.
 #[must_use]
-pub fn summary(report: &Report) -> String {
+pub(crate) fn summary(report: &Report) -> String {
     let text = report.text();
     let wanted = ["number ", "answer ", "effect "];
     let lines = text.lines().filter(|line| wanted.iter().any(|key| line.starts_with(key)));

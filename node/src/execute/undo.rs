@@ -45,7 +45,7 @@ pub enum Due {
 
 /// Checks one undo against the journal and the verified log.
 #[must_use]
-pub fn due(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
+pub(crate) fn due(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     if is_cluster_wide(view, undo) && journal.entries().any(|entry| takes_over(entry, undo)) {
         return Due::Drop;
     }

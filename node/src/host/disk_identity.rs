@@ -133,7 +133,7 @@ impl Place {
     }
 
     /// Returns every identity by which a declaration may name this disk.
-    pub fn identities(&self) -> impl Iterator<Item = Digest> {
+    pub(crate) fn identities(&self) -> impl Iterator<Item = Digest> {
         self.identity().into_iter().chain(self.ids())
     }
 

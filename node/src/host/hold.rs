@@ -142,7 +142,7 @@ pub enum Standstill {
 impl Standstill {
     /// Suppresses a stop that the agent's own probe contradicts.
     #[must_use]
-    pub fn unless_seen(self, seen_alive: bool) -> Self {
+    pub(crate) fn unless_seen(self, seen_alive: bool) -> Self {
         match self {
             Self::Stopped(_) if seen_alive => Self::Free,
             said @ (Self::Free | Self::Stopped(_) | Self::Releasing(_)) => said,
@@ -163,14 +163,18 @@ pub struct StopDelivery {
 
 /// Returns the member's newest re-admission.
 #[must_use]
-pub fn readmission(history: &History, of: &ClusterId, member: &MemberId) -> Option<FencingToken> {
+pub(crate) fn readmission(
+    history: &History,
+    of: &ClusterId,
+    member: &MemberId,
+) -> Option<FencingToken> {
     Some(history.cluster(of)?.standing.readmitted.get(member)?.token)
 }
 
 /// Returns how many coordinators must hold a withdrawal so that no k others can certify a decision
 /// that relies on the stop: n - k + 1, plus the f that may be Byzantine.
 #[must_use]
-pub fn enough(charter: &Charter) -> usize {
+pub(crate) fn enough(charter: &Charter) -> usize {
     let n = charter.coordinator.len();
     let at_most = |number: u32| usize::try_from(number).unwrap_or(n);
     n.saturating_sub(at_most(charter.threshold)) + 1 + at_most(charter.faults)

@@ -31,7 +31,7 @@ pub enum Phase {
 impl Phase {
     /// Whether the effect may be under way or half done: single-effect allows one such entry.
     #[must_use]
-    pub const fn is_under_way(self) -> bool {
+    pub(crate) const fn is_under_way(self) -> bool {
         match self {
             Self::Started | Self::Unknown => true,
             Self::Accepted | Self::Done | Self::Abandoned => false,
@@ -40,7 +40,7 @@ impl Phase {
 
     /// Returns whether nothing can follow.
     #[must_use]
-    pub const fn is_final(self) -> bool {
+    pub(crate) const fn is_final(self) -> bool {
         match self {
             Self::Done | Self::Abandoned => true,
             Self::Accepted | Self::Started | Self::Unknown => false,
@@ -50,7 +50,7 @@ impl Phase {
     /// Whether `next` may follow. Never backwards: no path leads from `Started` to `Accepted`, and
     /// none leaves a final phase (*no-double-execution*).
     #[must_use]
-    pub const fn may_become(self, next: Self) -> bool {
+    pub(crate) const fn may_become(self, next: Self) -> bool {
         match (self, next) {
             (Self::Accepted, _)
             | (Self::Started, Self::Unknown | Self::Done | Self::Abandoned)

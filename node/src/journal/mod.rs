@@ -224,7 +224,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`StepRefused`] if its outcome is known.
-    pub fn lose_witness(
+    pub(crate) fn lose_witness(
         &mut self,
         cluster: &ClusterId,
         token: FencingToken,

@@ -45,7 +45,7 @@ impl Journal {
 
     /// Returns whether a permission was taken under any decision of a declaration.
     #[must_use]
-    pub fn was_permitted(&self, proposal: &ProposalId) -> bool {
+    pub(crate) fn was_permitted(&self, proposal: &ProposalId) -> bool {
         self.state.permits.values().any(|taken| taken.proposal == *proposal)
     }
 

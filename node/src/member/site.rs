@@ -46,7 +46,7 @@ impl Site<'_> {
 
     /// How long verifying may take, in milliseconds.
     #[must_use]
-    pub fn verify_ms(&self) -> u128 {
+    pub(crate) fn verify_ms(&self) -> u128 {
         self.verify.as_millis()
     }
 

@@ -37,7 +37,7 @@ pub use refused::{Place, PlaybookRefused, Why};
 pub use registry::{Answer, Beginning, Lookup, Registry};
 
 /// The schema this program reads.
-pub const SCHEMA: u32 = 1;
+pub(crate) const SCHEMA: u32 = 1;
 
 /// Longest playbook in bytes.
-pub const BYTES_MAX: usize = 64 * 1024;
+pub(crate) const BYTES_MAX: usize = 64 * 1024;

@@ -21,12 +21,12 @@ macro_rules! listed {
 
         impl $name {
             /// All of them.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
+            pub(crate) const ALL: &'static [Self] = &[$(Self::$variant),+];
             pub(super) const WHAT: &'static str = $what;
 
             /// Returns the word in the file.
             #[must_use]
-            pub const fn as_str(self) -> &'static str {
+            pub(crate) const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
             }
 
@@ -107,7 +107,7 @@ listed! {
 impl TargetKind {
     /// Returns whether a target is one of these.
     #[must_use]
-    pub fn fits(self, target: &Word) -> bool {
+    pub(crate) fn fits(self, target: &Word) -> bool {
         match target.as_str().split_once(':') {
             Some((kind, name)) => kind == self.as_str() && !name.is_empty(),
             None => self == Self::Cluster && target.as_str() == self.as_str(),

@@ -161,7 +161,7 @@ impl Playbook {
     ///
     /// # Errors
     /// [`NotOpen`], also where the rung is not the one computed from this file.
-    pub fn check_persons(
+    pub(crate) fn check_persons(
         &self,
         proposal: &Proposal,
         rung: &Rung,

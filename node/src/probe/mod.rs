@@ -42,7 +42,7 @@ use crate::host::{patience, supervisor};
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
 /// The key of the fact `member <id> up|down|unreachable`.
-pub const MEMBER_FACT: &str = "member";
+pub(crate) const MEMBER_FACT: &str = "member";
 /// The key of the fact `no-restart <id>`: the own member fails its probe, but is neither crashed nor hung.
 pub(crate) const NO_RESTART_FACT: &str = "no-restart";
 
@@ -330,7 +330,7 @@ impl Probe {
 
     /// Returns whether the probe connects over TLS.
     #[must_use]
-    pub fn uses_tls(&self) -> bool {
+    pub(crate) fn uses_tls(&self) -> bool {
         match self {
             Self::Http(address) | Self::JsonRpc(address, _) => address.server().is_secure(),
             Self::Remote(remote) => remote.server.is_secure(),

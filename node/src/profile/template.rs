@@ -11,7 +11,7 @@ use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, chain,
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = quorate_proto::planner::SETUP_FILE;
 /// An agent's copy of the system file.
-pub const SYSTEM_FILE: &str = "system-file.toml";
+pub(crate) const SYSTEM_FILE: &str = "system-file.toml";
 
 /// One system's part of that configuration.
 pub trait Template: Debug + Send + Sync {

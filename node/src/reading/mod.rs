@@ -24,8 +24,6 @@ use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
 pub(crate) use quorate_attest::reading::declared::{BEFORE, declared_loss, ended};
-pub use quorate_attest::reading::declared::{is_foreign, is_superseded};
-pub use quorate_attest::reading::weigh::loss_of_surviving;
 pub(crate) use quorate_proto::cost::discards_data;
 
 /// An agent's access to the readings of its cluster. Cheap to clone.

@@ -21,7 +21,7 @@ use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// One table `[adapter.NAME]` as it was read.
 #[derive(Debug, Clone)]
-pub struct Table {
+pub(crate) struct Table {
     name: String,
     file: PathBuf,
     value: config::Value,
@@ -61,7 +61,7 @@ impl Table {
     ///
     /// # Errors
     /// [`AdapterConfigError::Read`] for an unknown key or a value of another type.
-    pub fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
+    pub(crate) fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
         let Self { name: adapter, file, value, .. } = self;
         let refused = |source: config::ConfigError| {
             let source = Box::new(config::ConfigError::Message(redact::parser_message(&source)));
@@ -103,7 +103,7 @@ impl Table {
     ///
     /// # Errors
     /// [`AdapterConfigError::Refused`] for a bad key or file.
-    pub fn take_access(&mut self, site: &Site<'_>) -> Result<Access, AdapterConfigError> {
+    pub(crate) fn take_access(&mut self, site: &Site<'_>) -> Result<Access, AdapterConfigError> {
         let config::ValueKind::Table(keys) = &mut self.value.kind else {
             return Ok(Access::default());
         };
@@ -113,7 +113,7 @@ impl Table {
 
     /// Reports a bad `tls` or `auth` setting of this table.
     #[must_use]
-    pub fn refuse_access(&self, invalid: AccessInvalid) -> AdapterConfigError {
+    pub(crate) fn refuse_access(&self, invalid: AccessInvalid) -> AdapterConfigError {
         self.refuse(invalid.key, invalid.value, invalid.why)
     }
 
@@ -132,7 +132,7 @@ impl Table {
     }
 
     /// Returns an [`AdapterConfigError::Refused`] for the value of one key.
-    pub fn refuse(
+    pub(crate) fn refuse(
         &self,
         key: &'static str,
         value: impl Into<String>,

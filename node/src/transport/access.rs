@@ -97,7 +97,7 @@ impl Access {
     ///
     /// # Errors
     /// [`AccessInvalid`] if there is such a table and no address uses TLS.
-    pub fn check_tls_used(&self, any_address_uses_tls: bool) -> Result<(), AccessInvalid> {
+    pub(crate) fn check_tls_used(&self, any_address_uses_tls: bool) -> Result<(), AccessInvalid> {
         if self.tls.is_none() || any_address_uses_tls {
             return Ok(());
         }
@@ -108,7 +108,7 @@ impl Access {
 
     /// Returns whether credentials are configured.
     #[must_use]
-    pub fn has_auth(&self) -> bool {
+    pub(crate) fn has_auth(&self) -> bool {
         self.auth.is_some()
     }
 

@@ -103,7 +103,7 @@ impl Server {
 
     /// Returns whether connections use TLS.
     #[must_use]
-    pub fn is_secure(&self) -> bool {
+    pub(crate) fn is_secure(&self) -> bool {
         self.secure
     }
 

@@ -13,7 +13,7 @@ use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 
 use crate::host::hold::Standstill;
-pub use crate::probe::MEMBER_FACT;
+pub(crate) use crate::probe::MEMBER_FACT;
 use crate::probe::Reading;
 
 /// The key of the fact `stopped <id> <digest>`: this agent keeps its member stopped under that hold.
@@ -21,9 +21,9 @@ use crate::probe::Reading;
 pub const STOPPED_FACT: &str = quorate_attest::start::STOPPED_FACT;
 /// The key of the fact `released <id> <ms>`, which withdraws all earlier stops at that time. It
 /// makes a withdrawal differ from earlier observations, so that it is replicated.
-pub const RELEASED_FACT: &str = "released";
+pub(crate) const RELEASED_FACT: &str = "released";
 /// The key of the fact `fenced <id> <digest>`: its fencing device says that it is cut off.
-pub const FENCED_FACT: &str = quorate_attest::start::FENCED_FACT;
+pub(crate) const FENCED_FACT: &str = quorate_attest::start::FENCED_FACT;
 /// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
 pub const PLACE_FACT: &str = "place";
 /// The key of the fact `stall <key> <value>`: a parameter of the view change that may end a stall.
@@ -33,7 +33,7 @@ const HEADER_BYTES: usize = 700;
 
 /// Whether anything depends on fresh facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Attention {
+pub(crate) enum Attention {
     /// Nothing does: only changes are sent.
     Idle,
     /// A proposal is open, or a member is suspected: facts are kept fresh.
@@ -42,7 +42,7 @@ pub enum Attention {
 
 /// The facts of this agent and when they were sent last.
 #[derive(Debug)]
-pub struct Observer {
+pub(crate) struct Observer {
     freshness: Span,
     sent: Option<(Vec<Fact>, LogTime)>,
 }
@@ -50,13 +50,13 @@ pub struct Observer {
 impl Observer {
     /// Creates an observer that has sent nothing.
     #[must_use]
-    pub fn new(freshness: Span) -> Self {
+    pub(crate) fn new(freshness: Span) -> Self {
         Self { freshness, sent: None }
     }
 
     /// Returns whether `facts` are to be sent now.
     #[must_use]
-    pub fn is_due(&self, facts: &[Fact], attention: Attention, now: LogTime) -> bool {
+    pub(crate) fn is_due(&self, facts: &[Fact], attention: Attention, now: LogTime) -> bool {
         let Some((sent, at)) = &self.sent else { return !facts.is_empty() };
         let half = Span::from_millis(self.freshness.get() / 2);
         let refresh = attention == Attention::Open && now.since(*at) >= half;
@@ -64,13 +64,13 @@ impl Observer {
     }
 
     /// Records that a coordinator has received `facts`.
-    pub fn sent(&mut self, facts: Vec<Fact>, now: LogTime) {
+    pub(crate) fn sent(&mut self, facts: Vec<Fact>, now: LogTime) {
         self.sent = Some((facts, now));
     }
 }
 
 /// Returns the facts of fresh readings, in the order of the grammar.
-pub fn facts<'a>(
+pub(crate) fn facts<'a>(
     readings: impl IntoIterator<Item = (&'a MemberId, Reading)>,
     (own, standstill): (&MemberId, Standstill),
     fenced: &BTreeMap<MemberId, Digest>,

@@ -89,7 +89,7 @@ impl Measurer {
             measured.preconditions.extend(forecast.one_writer);
         } else if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
             let forecast = Forecast::of_rejoin((proposal, member), (&all, &self.readings, history));
-            weighed.extend(forecast.iter().flat_map(|it| loss_checks(it, charter, proposal)));
+            weighed.extend(forecast.iter().flat_map(|it| loss_checks(it, proposal)));
             preflight.loss = forecast.map(|forecast| forecast.loss);
             measured.warnings.splice(0..0, set_aside(member, &all));
         }

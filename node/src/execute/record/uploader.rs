@@ -186,7 +186,10 @@ impl Uploader {
 }
 
 /// Uploads records until `stop`.
-pub async fn carry(mut uploader: Uploader, stop: CancellationToken) -> Result<(), UploaderHalt> {
+pub(crate) async fn carry(
+    mut uploader: Uploader,
+    stop: CancellationToken,
+) -> Result<(), UploaderHalt> {
     let named = Arc::clone(&uploader.records.named);
     let mut pause = AGAIN_MIN;
     loop {

@@ -105,7 +105,7 @@ impl Statements {
     ///
     /// # Errors
     /// The record cannot be read or written. The proposal must not be preflighted then.
-    pub async fn suspend_and_wait(&self, proposal: &Proposal) -> io::Result<()> {
+    pub(crate) async fn suspend_and_wait(&self, proposal: &Proposal) -> io::Result<()> {
         let (statements, proposal) = (self.clone(), proposal.clone());
         let suspended = blocking::run(move || statements.suspend(&proposal)).await;
         let remaining = suspended.map_err(io::Error::other)??;

@@ -94,7 +94,7 @@ impl Brake {
 
     /// Returns whether this agent has a means of stopping the member.
     #[must_use]
-    pub const fn is_there(&self) -> bool {
+    pub(crate) const fn is_there(&self) -> bool {
         !matches!(self.means, Means::None)
     }
 
@@ -151,7 +151,7 @@ impl Brake {
     }
 
     /// Discards the confirmation, because the member may run again.
-    pub async fn let_go(&self) {
+    pub(crate) async fn let_go(&self) {
         *self.known.lock().await = StopProgress::default();
         self.obstacle.send_replace(None);
     }

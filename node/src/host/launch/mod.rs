@@ -114,7 +114,7 @@ impl Launch {
 
     /// Returns the same start with further arguments.
     #[must_use]
-    pub fn with_arguments(mut self, arguments: impl IntoIterator<Item = OsString>) -> Self {
+    pub(crate) fn with_arguments(mut self, arguments: impl IntoIterator<Item = OsString>) -> Self {
         self.command.extend(arguments);
         self
     }

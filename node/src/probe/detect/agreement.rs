@@ -58,7 +58,13 @@ impl Agreement {
 
     /// Counts those whose fresh facts say that it works.
     #[must_use]
-    pub fn for_it(&self, member: &MemberId, own: &KeyName, now: LogTime, freshness: Span) -> usize {
+    pub(crate) fn for_it(
+        &self,
+        member: &MemberId,
+        own: &KeyName,
+        now: LogTime,
+        freshness: Span,
+    ) -> usize {
         self.fresh(member, own, now, freshness).filter(|reading| *reading == Reading::Up).count()
     }
 
@@ -70,7 +76,7 @@ impl Agreement {
 
     /// Returns the time of an agent's newest fact about any member.
     #[must_use]
-    pub fn last_heard(&self, agent: &KeyName) -> Option<LogTime> {
+    pub(crate) fn last_heard(&self, agent: &KeyName) -> Option<LogTime> {
         self.heard.get(agent).copied()
     }
 

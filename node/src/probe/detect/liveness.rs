@@ -115,7 +115,7 @@ impl Liveness {
     }
 
     /// Returns all suspicions now.
-    pub fn suspicions(&self, now: LogTime) -> Vec<Suspicion> {
+    pub(crate) fn suspicions(&self, now: LogTime) -> Vec<Suspicion> {
         self.members
             .keys()
             .filter_map(|member| match self.view(member, now) {

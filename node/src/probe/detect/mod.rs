@@ -10,7 +10,7 @@ mod partition;
 
 pub use self::agreement::{Agreement, PeerFact};
 pub use self::liveness::{Change, Liveness, MemberView, Settings};
-pub use self::partition::{Surroundings, surroundings};
+pub(crate) use self::partition::{Surroundings, surroundings};
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;

@@ -4,7 +4,7 @@ use crate::probe::Reading;
 
 /// An agent's own connectivity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Surroundings {
+pub(crate) enum Surroundings {
     /// It reaches enough other members for its view of one of them to count.
     Connected,
     /// It does not, so a member that it cannot reach may be healthy.
@@ -15,7 +15,7 @@ pub enum Surroundings {
 ///
 /// A host that refuses a connection was reached, so *down* counts as reached. Without other members
 /// the agent counts as connected.
-pub fn surroundings(others: impl IntoIterator<Item = Reading>) -> Surroundings {
+pub(crate) fn surroundings(others: impl IntoIterator<Item = Reading>) -> Surroundings {
     let (mut reached, mut silent) = (0_usize, 0_usize);
     for reading in others {
         match reading {

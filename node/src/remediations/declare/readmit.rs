@@ -39,7 +39,7 @@ const PARAMETERS: Parameters = Parameters {
 
 /// The adapter that readmits this agent's member.
 #[derive(Debug, Clone)]
-pub struct ReadmitAdapter {
+pub(crate) struct ReadmitAdapter {
     member: String,
     config: GateConfig,
     /// The adapter for `method join`, with the name of the table that provides it.
@@ -49,7 +49,7 @@ pub struct ReadmitAdapter {
 impl ReadmitAdapter {
     /// Creates the adapter for the agent beside `member`.
     #[must_use]
-    pub fn new(member: &str, config: GateConfig) -> Self {
+    pub(crate) fn new(member: &str, config: GateConfig) -> Self {
         Self { member: member.to_owned(), config, joiner: None }
     }
 

@@ -202,13 +202,13 @@ impl EtcdAdapter {
     }
 
     /// The parameter of a declaration that adds a number to the survivor's revision.
-    pub const BUMP_PARAM: &'static str = super::act::BUMP;
+    pub(crate) const BUMP_PARAM: &'static str = super::act::BUMP;
     /// The largest value of [`Self::BUMP_PARAM`].
-    pub const BUMP_MAX: u64 = super::act::BUMP_MAX.unsigned_abs();
+    pub(crate) const BUMP_MAX: u64 = super::act::BUMP_MAX.unsigned_abs();
 
     /// Returns the warning for a declaration that does not bump the revision.
     #[must_use]
-    pub fn revision_warning(can_bump: bool) -> String {
+    pub(crate) fn revision_warning(can_bump: bool) -> String {
         let remedy = if can_bump {
             "add --param bump-revision=1000000000, or restart them afterwards"
         } else {

@@ -16,7 +16,7 @@ use crate::host::launch::yaml::Document;
 use crate::host::launch::{Launch, LaunchError, flag, is_false, script_words};
 
 /// The setting that starts a member as a single-node cluster.
-pub const FORCE_NEW_CLUSTER: &str = "force-new-cluster";
+pub(crate) const FORCE_NEW_CLUSTER: &str = "force-new-cluster";
 const CONFIG_FILE: &str = "config-file";
 const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
@@ -97,14 +97,14 @@ impl EtcdSettings {
 impl Launch {
     /// Returns the first word of the command that names a program called `etcd`.
     #[must_use]
-    pub fn etcd_program(&self) -> Option<PathBuf> {
+    pub(crate) fn etcd_program(&self) -> Option<PathBuf> {
         let words = self.words().into_iter().filter(|word| !word.contains('='));
         words.map(PathBuf::from).find(|word| word.ends_with("etcd") && !word.is_dir())
     }
 
     /// Returns the configuration file that etcd would read.
     #[must_use]
-    pub fn etcd_config_file(&self) -> Option<PathBuf> {
+    pub(crate) fn etcd_config_file(&self) -> Option<PathBuf> {
         // Unlike any other flag, an empty one gives way to its variable.
         let sources = [self.flags(CONFIG_FILE).pop(), self.variables(CONFIG_FILE).pop()];
         let path = sources.into_iter().flatten().find(|path| !path.is_empty())?;
@@ -138,7 +138,10 @@ impl Launch {
     ///
     /// # Errors
     /// [`LaunchError`] if a setting would not take effect.
-    pub fn with_etcd_settings(&self, settings: &[(&str, &str)]) -> Result<Self, LaunchError> {
+    pub(crate) fn with_etcd_settings(
+        &self,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, LaunchError> {
         let mut launch = self.clone();
         let Some(mut document) = EtcdSettings::read(self)?.file else {
             for (name, value) in settings {

@@ -23,7 +23,7 @@ const MAX_PEERS_DEFAULT: usize = 100;
 
 /// The settings of a neo-go node that Quorate uses. Paths are as the file spells them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NeoGoConfig {
+pub(crate) struct NeoGoConfig {
     /// `TimePerBlock`.
     pub time_per_block: Option<Duration>,
     /// `MaxTimePerBlock`: how long a chain without transactions waits between blocks.
@@ -56,7 +56,7 @@ impl NeoGoConfig {
     ///
     /// # Errors
     /// The file cannot be read or is not neo-go's; the message names it.
-    pub fn read(path: &Path) -> Result<Self, String> {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let text = file::read_edited(path, file::TEXT_BYTES_MAX).map_err(|why| why.to_string());
         text.and_then(|text| Self::parse(&text))
             .map_err(|why| format!("cannot read neo-go's configuration {}: {why}", path.display()))
@@ -114,13 +114,13 @@ impl NeoGoConfig {
 
     /// Returns how long the adapter waits for a block after an action, if the file has a block time.
     #[must_use]
-    pub fn block_window(&self) -> Option<Duration> {
+    pub(crate) fn block_window(&self) -> Option<Duration> {
         Some(self.time_per_block?.saturating_mul(VERIFY_BLOCKS).saturating_add(self.idle_time()))
     }
 
     /// Returns whether the node logs its consensus messages, which it does at level `info`.
     #[must_use]
-    pub fn logs_consensus(&self) -> bool {
+    pub(crate) fn logs_consensus(&self) -> bool {
         let is = |level: &str| ["info", "debug"].iter().any(|it| level.eq_ignore_ascii_case(it));
         self.log_level.as_deref().is_none_or(is)
     }

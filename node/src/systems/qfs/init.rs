@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::profile::{FlagError, Flags, Include, quoted, shipped};
 
 /// The playbooks that are pinned by default for a QFS engine, as file name and text.
-pub const PLAYBOOKS: &[(&str, &str)] = shipped!(
+pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(
     "s1-storage-node-failed.toml",
     "s5-moved-data-fails-its-proof.toml",
     "s7-replay-from-logs.toml",
@@ -25,7 +25,7 @@ pub(super) fn configure(flags: &Flags) -> Result<Option<Include>, FlagError> {
 }
 
 /// Builds an agent's file. `bridge` runs `bridge.py SOCKET` on the engine's host; it is split at spaces.
-pub fn include(bridge: &str) -> Include {
+pub(crate) fn include(bridge: &str) -> Include {
     let command = |more: &[&str]| {
         let words = bridge.split_whitespace().chain(more.iter().copied());
         format!("[{}]", words.map(quoted).collect::<Vec<_>>().join(", "))
