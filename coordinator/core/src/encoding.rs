@@ -1,4 +1,4 @@
-//! Borsh encoding and digests, also of structs that have more fields under rules version 2.
+//! Borsh encoding and digests, also of structs that have more fields under later rules versions.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -36,20 +36,21 @@ pub(crate) fn read_shared_map<K: BorshDeserialize + Ord, V: BorshDeserialize>(
     read_map(reader).map(Shared::new)
 }
 
-/// Implements borsh for a struct whose last field, `v2`, is stored only if `is_v2()` holds.
+/// Implements borsh for a struct whose last fields are each stored only if their condition holds.
 ///
-/// `is_v2` must depend on the listed fields alone. Under version 1 the bytes are those of the
-/// listed fields, so snapshots and hashes of older logs never change.
-macro_rules! borsh_with_v2 {
-    ($name:ident { $($field:ident),+ }) => {
+/// The conditions must depend on the fields in braces alone. The bytes under an older version then
+/// never change, and nor do the snapshots and hashes of older logs.
+macro_rules! versioned_borsh {
+    ($name:ident { $($field:ident),+ } $($newer:ident if $applies:ident),+) => {
         impl borsh::BorshSerialize for $name {
             fn serialize<W: std::io::Write>(&self, writer: &mut W) -> std::io::Result<()> {
-                let Self { $($field,)+ v2 } = self;
+                let Self { $($field,)+ $($newer,)+ } = self;
                 $(borsh::BorshSerialize::serialize($field, writer)?;)+
-                if self.is_v2() {
-                    return borsh::BorshSerialize::serialize(v2, writer);
-                }
-                debug_assert_eq!(*v2, Default::default(), "version 1 cannot store this");
+                $(if self.$applies() {
+                    borsh::BorshSerialize::serialize($newer, writer)?;
+                } else {
+                    debug_assert_eq!(*$newer, Default::default(), "this version cannot store it");
+                })+
                 Ok(())
             }
         }
@@ -58,18 +59,18 @@ macro_rules! borsh_with_v2 {
             fn deserialize_reader<R: std::io::Read>(reader: &mut R) -> std::io::Result<Self> {
                 let mut value = Self {
                     $($field: borsh::BorshDeserialize::deserialize_reader(reader)?,)+
-                    v2: Default::default(),
+                    $($newer: Default::default(),)+
                 };
-                if value.is_v2() {
-                    value.v2 = borsh::BorshDeserialize::deserialize_reader(reader)?;
-                }
+                $(if value.$applies() {
+                    value.$newer = borsh::BorshDeserialize::deserialize_reader(reader)?;
+                })+
                 Ok(value)
             }
         }
     };
 }
 
-pub(crate) use borsh_with_v2;
+pub(crate) use versioned_borsh;
 
 #[cfg(test)]
 mod tests {

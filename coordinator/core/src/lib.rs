@@ -37,6 +37,3 @@ pub use state::request::{MAX as REQUEST_IDS_MAX, Requests, WINDOW as REQUEST_ID_
 pub use state::snapshot::SnapshotError;
 pub use state::version::Versions;
 pub use state::{InvariantBroken, State, TakenReport};
-
-// Released names.
-pub use self::{DecisionInputs as Grounds, InputsMissing as NoGrounds, ProposalStatus as Standing};

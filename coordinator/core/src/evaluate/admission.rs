@@ -7,8 +7,10 @@
 //! The upgrade needs no decision: a held slot does not block an amendment, and that amendment may drop
 //! the agents of lost hosts. An action of a lost executor is abandoned afterwards.
 
-use quorate_attest::charter::Version;
+use quorate_attest::charter::{Charter, Version};
+use quorate_attest::history::LeafRefused;
 use quorate_attest::mutant;
+use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Verdict, Vote};
 
 use crate::ledger::Ledger;
@@ -24,12 +26,15 @@ pub(crate) fn check(state: &State, body: &Body) -> Result<(), Rejection> {
     if charter.is_upgrade_pending() && waits_for_upgrade(ledger, body) {
         return Err(Rejection::UpgradePending { have: MachineVersion(charter.version().number()) });
     }
-    if let Body::Vote(vote) = body
-        && !charter.is_v5()
-    {
-        return check_not_rejected(state, ledger, &vote.statement);
+    if charter.is_v5() {
+        Ok(())
+    } else if let Body::Vote(vote) = body {
+        check_not_rejected(state, ledger, &vote.statement)
+    } else if let Body::Amend(signed) = body {
+        check_parties_consent(charter, signed)
+    } else {
+        Ok(())
     }
-    Ok(())
 }
 
 fn waits_for_upgrade(ledger: &Ledger, body: &Body) -> bool {
@@ -78,4 +83,11 @@ fn check_not_rejected(state: &State, ledger: &Ledger, vote: &Vote) -> Result<(),
         next_allowed: None,
         lifted_by: Lift::Nothing,
     }))
+}
+
+/// Refuses an amendment that adds a key under the name of a party that has not signed it (*consent*).
+fn check_parties_consent(charter: &Charter, next: &Signed<Charter>) -> Result<(), Rejection> {
+    let signers = Vec::from_iter(next.lines.iter().filter_map(|it| charter.operator_of_line(it)));
+    let unasked = charter.unconsented_parties(&next.statement, &signers).pop_first();
+    unasked.map_or(Ok(()), |party| Err(Rejection::from(LeafRefused::PartyNotAsked { party })))
 }

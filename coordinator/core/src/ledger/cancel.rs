@@ -1,5 +1,6 @@
 //! The accounting of actions that never started: cancelled, or declined by every executor (rules
-//! version 2). Neither spends budget nor starts a cooldown.
+//! version 2). Neither spends budget nor starts a cooldown. From version 5 neither is an attempt, which
+//! [`Ledger::record_refusal`] has seen to before.
 
 use std::collections::BTreeMap;
 
@@ -58,9 +59,14 @@ impl Ledger {
 
     /// Takes back the attempt of the cluster's newest action if it was a false alarm (rules version 3).
     pub(super) fn excuse(&mut self, proposal: &Proposal) {
-        if self.history.is_false_alarm(proposal)
-            && let Some(before) = self.v2.retractions.0.remove(&proposal.cluster)
-        {
+        if self.history.is_false_alarm(proposal) {
+            self.retract(proposal);
+        }
+    }
+
+    /// Takes back the attempt of the cluster's newest action.
+    pub(super) fn retract(&mut self, proposal: &Proposal) {
+        if let Some(before) = self.v2.retractions.0.remove(&proposal.cluster) {
             self.retries.retract(&proposal.cluster, &proposal.target, &before);
         }
     }

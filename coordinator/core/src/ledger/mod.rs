@@ -18,6 +18,7 @@ mod limits;
 mod operators;
 mod outage;
 mod overview;
+mod refusal;
 mod reset_time;
 mod retry;
 mod running;
@@ -52,7 +53,7 @@ pub use outage::{Outage, Outages};
 pub use retry::Retries;
 pub use running::Running;
 
-use crate::encoding::borsh_with_v2;
+use crate::encoding::versioned_borsh;
 use crate::message::rejection::Rejection;
 use budget::{Payer, Payment};
 use cooldown::Cooldown;
@@ -80,9 +81,10 @@ pub struct Ledger {
     last_decided: Shared<BTreeMap<ClusterId, LogTime>>,
     enrolled: Shared<BTreeMap<KeyName, JournalInstance>>,
     pub(crate) v2: V2,
+    back_offs: refusal::BackOffs,
 }
 
-borsh_with_v2!(Ledger {
+versioned_borsh!(Ledger {
     history,
     budgets,
     cooldowns,
@@ -94,7 +96,7 @@ borsh_with_v2!(Ledger {
     before,
     last_decided,
     enrolled
-});
+} v2 if is_v2, back_offs if is_v5);
 
 /// The part of the [`Ledger`] that version 1 does not have.
 ///
@@ -142,12 +144,17 @@ impl Ledger {
             last_decided: Shared::default(),
             enrolled: Shared::default(),
             v2: V2::default(),
+            back_offs: refusal::BackOffs::default(),
         })
     }
 
     /// Returns whether the rules of version 2 apply.
     pub(crate) fn is_v2(&self) -> bool {
         self.history.charter().is_v2()
+    }
+
+    fn is_v5(&self) -> bool {
+        self.history.charter().is_v5()
     }
 
     /// Validates and appends the next leaf.
@@ -182,6 +189,7 @@ impl Ledger {
         let mut lifted = if abandons { self.settled_returns() } else { Vec::new() };
         let incarnation = self.history.charter().origin.incarnation;
         let rolled_back = self.ban_rolled_back_by(leaf);
+        let unchanged = leaf.cluster().filter(|it| self.history.changes_nothing(it, leaf));
         let recorded = self.history.append_canonical(leaf, signatures)?;
         // The lost leaves may have enrolled newer journals. As without an enrolment, an agent's
         // first claim in the new incarnation names its journal.
@@ -192,6 +200,9 @@ impl Ledger {
         }
         if self.history.time() < before {
             self.set_back(before.since(self.history.time()));
+        }
+        if let Some(cluster) = unchanged.filter(|it| self.is_v5() && self.slot(it).is_none()) {
+            self.record_refusal(cluster);
         }
         self.record(leaf, payment);
         if let Some((cluster, target)) = rolled_back {
@@ -262,8 +273,8 @@ impl Ledger {
 
     fn record_void(&mut self, void: &Void) {
         if void.refused().is_some() {
-            // No executor can have started, so restore the earlier chain. The unit stays spent, so
-            // that refusals cannot stretch a budget, except for the few that are false alarms.
+            // No executor can have started, so restore the earlier chain. Before version 5, only a
+            // false alarm gets its unit back.
             self.running.remove(&void.cluster);
             self.outages.postpone(&void.cluster, void.time);
             if let Some(Some(before)) = self.before.remove(&void.cluster) {
@@ -307,7 +318,10 @@ impl Ledger {
                 self.budgets.close(&act.cluster, &incident);
                 self.v2.operators.budgets.close(&act.cluster, &incident);
             }
-            Some(Subject::Target(target)) => self.retries.reset(&act.cluster, &target),
+            Some(Subject::Target(target)) => {
+                self.retries.reset(&act.cluster, &target);
+                self.back_offs.reset(&act.cluster, &target);
+            }
             Some(Subject::Journal { agent, instance }) => {
                 self.enrolled.insert(agent, instance);
             }
@@ -342,8 +356,9 @@ impl Ledger {
             self.outages.rejoined(cluster, &proposal.target);
         }
         self.outages.postpone(cluster, now);
-        if end == AttemptEnd::Badly {
-            self.setbacks.note(proposal, now);
+        match end {
+            AttemptEnd::Well => self.back_offs.reset(cluster, &proposal.target),
+            AttemptEnd::Badly => self.setbacks.note(proposal, now),
         }
     }
 
@@ -352,6 +367,7 @@ impl Ledger {
         let now = self.history.time();
         self.budgets.forget(now);
         self.cooldowns.forget(now);
+        self.back_offs.forget(now);
         self.v2.operators.budgets.forget(now);
         self.v2.operators.cooldowns.forget(now);
         self.outages.forget(|cluster| self.running.get(cluster).map_or(now, Running::since));

@@ -15,6 +15,7 @@ impl Ledger {
         self.budgets.set_back(spent_by);
         self.cooldowns.set_back(by);
         self.retries.set_back(by);
+        self.back_offs.set_back(by);
         self.setbacks.set_back(by);
         self.outages.doubt_timed();
         for running in self.running.values_mut().chain(self.before.values_mut().flatten()) {

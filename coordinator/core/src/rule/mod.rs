@@ -9,6 +9,7 @@
 //! | rule | word | refuses |
 //! |--|--|--|
 //! | `abandon-wait` | | an abandon while the decision can still start |
+//! | `back-off` | | automation, for a while after its decisions on the target were refused repeatedly (version 5) |
 //! | `backup-pinned` | | deleting what a waiting decision needs; restoring a backup that was not named |
 //! | `ban-cap` | `<bans>` or `f` | more banned peers than that at once |
 //! | `cluster-start` | | a second first start, or one that an agent has not approved; a start that revives the dead (version 3) |
@@ -45,6 +46,7 @@
 
 mod abandon_wait;
 mod addresses;
+mod back_off;
 mod backup_pinned;
 mod ban_cap;
 mod cluster_start;
@@ -148,6 +150,7 @@ const RULES: &[Rule] = &[
     ("ladder", ladder::check),
     ("abandon-wait", abandon_wait::check),
     ("veto-window", veto_window::check),
+    ("back-off", back_off::check),
     ("hold", hold::check),
     ("gap", gap::check),
     ("operators-first", operators_first::check),
@@ -227,7 +230,7 @@ pub(crate) fn lift_under(charter: &Charter, name: &'static str) -> Lift {
 /// Returns how a rule can be lifted without parties. Those that are named here cannot be.
 fn lift(name: &'static str) -> Lift {
     match name {
-        "veto-window" | "abandon-wait" | "settlement" | "watched" => Lift::Nothing,
+        "veto-window" | "abandon-wait" | "settlement" | "watched" | "back-off" => Lift::Nothing,
         other => match Override::operators_needed(&rule_name(other)) {
             Some(operators) => Lift::Override(operators),
             None => Lift::Nothing,

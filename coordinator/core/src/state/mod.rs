@@ -25,7 +25,7 @@ use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::shared::{Shared, SharedMap, Until};
 use quorate_attest::signed::Signed;
 
-use crate::encoding::borsh_with_v2;
+use crate::encoding::versioned_borsh;
 use crate::ledger::Ledger;
 use crate::message::command::LogId;
 use crate::notify::{Drafts, Outbox};
@@ -75,7 +75,7 @@ pub struct State {
     pub(crate) v2: V2,
 }
 
-borsh_with_v2!(State {
+versioned_borsh!(State {
     applied,
     time,
     versions,
@@ -89,7 +89,7 @@ borsh_with_v2!(State {
     recorded,
     stuck,
     decided_on
-});
+} v2 if is_v2);
 
 impl Default for State {
     fn default() -> Self {

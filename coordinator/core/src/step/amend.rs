@@ -4,6 +4,7 @@
 //! be re-issued, only abandoned.
 
 use quorate_attest::charter::Charter;
+use quorate_attest::history::LeafRefused;
 use quorate_attest::id::ProposalId;
 use quorate_attest::leaf::{CanonicalLeaf, Leaf, VoidCause};
 use quorate_attest::log_time::LogTime;
@@ -15,7 +16,7 @@ use crate::ledger::Ledger;
 use crate::message::outcome::Outcome;
 use crate::message::rejection::Rejection;
 use crate::state::request::Requests;
-use crate::step::{Step, entries, leaf_refused, refused};
+use crate::step::{Step, entries, refused};
 
 impl Step<'_> {
     /// Starts the log.
@@ -24,7 +25,7 @@ impl Step<'_> {
             return Err(Rejection::AlreadyFounded);
         }
         let leaf = CanonicalLeaf::of(&Leaf::Charter(canonical(charter)?))
-            .map_err(|error| leaf_refused(&error.into()))?;
+            .map_err(|error| LeafRefused::from(error))?;
         let ledger = Ledger::found(&leaf, Signatures::Trust).map_err(refused)?;
         let epoch = ledger.history().epoch();
         self.state.observations.watch(ledger.charter(), self.state.time);

@@ -113,7 +113,7 @@ impl<'a> Step<'a> {
 
     /// Validates and appends a leaf, and emits it as an effect.
     fn append(&mut self, leaf: &Leaf) -> Result<LeafIndex, Rejection> {
-        let leaf = CanonicalLeaf::of(leaf).map_err(|error| leaf_refused(&error.into()))?;
+        let leaf = CanonicalLeaf::of(leaf).map_err(|error| LeafRefused::from(error))?;
         let ledger = self.state.ledger.as_mut().ok_or(Rejection::NotFounded)?;
         let (before, known) = (escalated(ledger), unverified(ledger));
         let index = ledger.append(&leaf, Signatures::Trust).map_err(refused)?;
@@ -250,7 +250,7 @@ fn ending_of(cause: VoidCause) -> Ending {
 /// Converts the ledger's error to a rejection.
 fn refused(refused: LedgerRefused) -> Rejection {
     match refused {
-        LedgerRefused::Leaf(refused) => leaf_refused(&refused),
+        LedgerRefused::Leaf(refused) => refused.into(),
         LedgerRefused::Held(mut held) => match held.pop() {
             Some(rejection) => rejection,
             None => Rejection::LeafRefused { rule: "budget".to_owned(), why: String::new() },
@@ -259,11 +259,4 @@ fn refused(refused: LedgerRefused) -> Rejection {
             Rejection::Malformed { field: "charter".to_owned(), why: refused.to_string() }
         }
     }
-}
-
-fn leaf_refused(refused: &LeafRefused) -> Rejection {
-    // The name of the variant is stable enough to search for; the sentence has the facts.
-    let debug = format!("{refused:?}");
-    let rule = debug.split([' ', '(', '{']).next().unwrap_or_default().to_owned();
-    Rejection::LeafRefused { rule, why: refused.to_string() }
 }

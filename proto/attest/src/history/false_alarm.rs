@@ -4,6 +4,7 @@
 //! Usually the fault was gone, so they must not use up the attempts for a real one. The log cannot tell
 //! them from a fault that the executor declines again and again, or from a proposer that flaps. So only
 //! the first of a series on one target are free. The rest count as attempts, and lead to operators.
+//! From version 5 that holds only for the attempts of a playbook, and no longer for the retry cap.
 
 use std::collections::BTreeMap;
 
@@ -77,9 +78,9 @@ impl History {
         self.v3.false_alarms.insert(key, series);
     }
 
-    /// Returns whether `leaf`, which frees the slot, ends an action that never started. A cancellation
+    /// Returns whether `leaf`, if it frees the slot, ends an action that never started. A cancellation
     /// for a silent executor or for the operators is always free, and belongs to no series.
-    fn changes_nothing(&self, cluster: &ClusterId, leaf: &Leaf) -> bool {
+    pub fn changes_nothing(&self, cluster: &ClusterId, leaf: &Leaf) -> bool {
         let Some(action) = self.action(cluster).filter(|it| !it.started) else { return false };
         if let Leaf::Outcome(outcome) = leaf {
             return action.is_declined_by(outcome);

@@ -1,6 +1,7 @@
 //! The reason code, retry time and remedy of each rejection. The matches are exhaustive, so a new
 //! variant must define all three.
 
+use quorate_attest::history::LeafRefused;
 use quorate_attest::id::{ClusterId, ProposalId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::shell;
@@ -210,6 +211,15 @@ impl From<RuleRefused> for Rejection {
     }
 }
 
+impl From<LeafRefused> for Rejection {
+    fn from(refused: LeafRefused) -> Self {
+        // The name of the variant is stable enough to search for; the sentence has the facts.
+        let debug = format!("{refused:?}");
+        let rule = debug.split([' ', '(', '{']).next().unwrap_or_default().to_owned();
+        Self::LeafRefused { rule, why: refused.to_string() }
+    }
+}
+
 impl RuleRefused {
     /// Returns the facts as `name=value` for a message. A pause's reason is decoded, and shortened
     /// if it is longer than a sentence.
@@ -302,7 +312,7 @@ impl RuleRefused {
                 }
             }
             "settlement" => "quorate recover settle".to_owned(),
-            "planned" => shell::quorate("vote approve").argument(proposal).into(),
+            "planned" | "back-off" => shell::quorate("vote approve").argument(proposal).into(),
             "starting" => {
                 let restart = shell::quorate("restart").argument(self.fact("who")?);
                 let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");

@@ -1,0 +1,11 @@
+//! `back-off`: automation waits longer after each decision on a target that was refused (rules version 5).
+
+use crate::rule::{Context, Denial};
+
+pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
+    let Some(series) = context.ledger.refusals_of(context.proposal) else { return Ok(()) };
+    if !context.is_automatic() || context.has_operator() || context.now >= series.next_allowed() {
+        return Ok(());
+    }
+    Err(Denial::because("refusals", series.count).until(series.next_allowed()))
+}
