@@ -1,4 +1,4 @@
-//! Bans in a BFT cluster under rules version 3: their floors, their budgets and their ends.
+//! Bans in a BFT cluster: their floors, their budgets and their ends.
 
 mod common;
 
@@ -27,7 +27,6 @@ fn joining(member: &str, mode: &str) -> [String; 2] {
 /// Founds the cluster `c` with the budgets that `init` writes. Every agent reports its member as up.
 fn chain(members: &[&str], more: &[String]) -> World {
     let mut lines = vec![
-        "rule * version 3",
         "rule * quorum bft",
         "rule * ban-cap f",
         "budget * cluster 2 600000 300000",

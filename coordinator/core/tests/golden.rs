@@ -5,12 +5,14 @@
 //! agree, a snapshot restores to the same bytes, a replay of the leaves with every signature
 //! verified gives the same ledger, and no deadline asks for itself.
 //!
+//! `QUORATE_SCRIPTS=A,B` runs only the scripts with A or B in their paths.
 //! `QUORATE_FUZZ_CORPUS=FOLDER` writes each script's commands and its last snapshot there, as
 //! `apply/` and `snapshot/`: that is where the corpus of `tests/fuzz` comes from.
 //!
 //! Lines: `# comment`, `charter <line>` before the log begins, `> [+<ms>] <event>`. Times are
 //! written as `+<ms>` since the script's start, proposals and keys by their short names.
-//! Under version 2 every executor passes its preflight at once, unless `open` says `preflight no`.
+//! The rules are the newest, except in the scripts of an upgrade.
+//! Every executor passes its preflight at once, unless `open` says `preflight no`.
 
 mod common;
 mod replay;
@@ -37,6 +39,10 @@ fn every_golden_script_produces_its_expected_output() {
     collect(&root, &mut scripts);
     scripts.sort();
     assert!(scripts.len() >= 40, "only {} scripts", scripts.len());
+    if let Some(part) = std::env::var_os("QUORATE_SCRIPTS") {
+        let parts = part.to_str().expect("text").split(',');
+        scripts.retain(|path| parts.clone().any(|part| path.to_string_lossy().contains(part)));
+    }
     let failed: Vec<String> = std::thread::scope(|scope| {
         let shares = scripts.chunks(scripts.len().div_ceil(8));
         let threads: Vec<_> =
@@ -53,8 +59,10 @@ fn differences(root: &Path, scripts: &[PathBuf]) -> Vec<String> {
     for path in scripts {
         let text = fs::read_to_string(path).expect("a script");
         let name = path.strip_prefix(root).expect("inside").display().to_string();
-        let answered = std::panic::catch_unwind(|| run(&name, &text));
-        let answered = answered.unwrap_or_else(|_| panic!("{name} failed at its last event above"));
+        let Ok(answered) = std::panic::catch_unwind(|| run(&name, &text)) else {
+            failed.push(format!("--- {name} failed at its last event above"));
+            continue;
+        };
         if answered == text {
             continue;
         }
@@ -183,6 +191,7 @@ impl Script {
                 assert_eq!(before, self.world.machine.state_hash(), "considering changes nothing");
                 written(&applied)
             }
+            "heard" => words[1].split('+').map(|by| self.heard(by)).collect(),
             "contradicts" => {
                 let Body::Observe(signed) = self.body(name, &words[1..]) else {
                     panic!("{name}: only observations contradict")
@@ -215,6 +224,17 @@ impl Script {
             }
         };
         self.shorten(&answer)
+    }
+
+    /// Makes an agent heard without any news of the members, and returns what that brings about.
+    fn heard(&mut self, by: &str) -> String {
+        let name = common::key_name("agent", by);
+        let cluster = self.world.charter().agent(&name).expect("an agent").cluster.to_string();
+        let latest = self.world.machine.state().observations().latest(&name);
+        let sequence = latest.map_or(1, |it| it.sequence.get() + 1);
+        let version = format!("version={}", MachineVersion::SUPPORTED.0);
+        let applied = self.world.apply(self.world.observe(&cluster, by, sequence, 0, &[&version]));
+        written(&applied).replace("observed\n", "")
     }
 
     /// Short names for what is long and says nothing.

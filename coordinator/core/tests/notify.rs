@@ -15,7 +15,7 @@ use quorate_core::notify::{
 use quorate_core::{Body, Command, LogId, Machine};
 
 fn world() -> World {
-    World::founded(CheckLevel::Everything, &["rule * version 2"])
+    World::founded(CheckLevel::Everything, &[])
 }
 
 fn firing(name: &str, target: &str, starts: u64) -> Alert {
@@ -83,7 +83,7 @@ fn drafts_and_notifications_change_nothing_that_a_decision_depends_on() {
 
 #[test]
 fn version_1_refuses_alerts_and_outbox_changes() {
-    let mut world = World::founded(CheckLevel::Everything, &[]);
+    let mut world = World::founded(CheckLevel::Everything, &["rule * version remove"]);
     let alerts = Notify::Alerts(vec![firing("down", "member:a", 0)]);
     for change in [alerts, Notify::Outbox(enqueue(&Outbox::default(), &["hook"]))] {
         assert!(world.apply(Body::Notify(change)).outcome.is_err());

@@ -18,6 +18,7 @@ use quorate_attest::vote::Verdict;
 use quorate_core::{Body, Command, LogId, Machine, Rejection};
 
 const VOTERS: [&str; 7] = ["a", "b", "c", "d", "ana", "ben", "chen"];
+const AGENTS: usize = 4;
 const PROPOSALS: usize = 6;
 const BURST: u64 = 2;
 const PERIOD: u64 = 50_000;
@@ -44,7 +45,7 @@ fn event() -> impl Strategy<Value = Event> {
         2 => (0..PROPOSALS).prop_map(Event::Open),
         8 => (0..PROPOSALS, 0..VOTERS.len(), prop::bool::weighted(0.75))
             .prop_map(|(p, v, approve)| Event::Vote(p, v, approve)),
-        1 => (0..PROPOSALS, 4..VOTERS.len()).prop_map(|(p, v)| Event::Veto(p, v)),
+        1 => (0..PROPOSALS, AGENTS..VOTERS.len()).prop_map(|(p, v)| Event::Veto(p, v)),
         4 => any::<bool>().prop_map(Event::Report),
         3 => (0..300_000_u64).prop_map(Event::Continue),
         3 => (1..60_000_u64).prop_map(Event::Pass),
@@ -132,8 +133,9 @@ impl Model {
         } else {
             open.approved = None;
         }
-        let silent = VOTERS.len() - open.approvers.len() - open.rejecters.len() - open.struck.len();
-        if open.approvers.len() + silent < 2 {
+        // Two of the three operators end it. Until then, the other two could still approve it.
+        let against = open.rejecters.union(&open.struck);
+        if against.filter(|voter| **voter >= AGENTS).count() >= 2 {
             self.open.remove(&p);
             self.ended.insert(p, "rejected");
         }
@@ -142,6 +144,15 @@ impl Model {
     fn veto(&mut self, p: usize) {
         if self.open.remove(&p).is_some() {
             self.ended.insert(p, "vetoed");
+        }
+    }
+
+    /// An action that had no effect gets its unit back, unless an earlier number may have had one.
+    fn end(&mut self, had_effect: bool) {
+        self.running = None;
+        if !had_effect && self.numbers.last().is_some_and(|number| !number.continues) {
+            self.full_at -= PERIOD;
+            self.taken.pop();
         }
     }
 
@@ -188,7 +199,10 @@ struct MachineAndModel {
 impl MachineAndModel {
     fn new() -> Self {
         let budget = format!("budget * local {BURST} {PERIOD} 0");
-        let mut world = World::founded(CheckLevel::Everything, &[&budget]);
+        let mut world =
+            World::founded(CheckLevel::Everything, &[&budget, "rule * freshness 86400000"]);
+        // The executor's agent is heard once, which lasts for the longest history.
+        world.apply(world.observe("c", "a", 1, 0, &["a:up"])).outcome.expect("it is heard");
         // Time to fall back to.
         world.now = 500_000;
         Self { world, model: Model::default() }
@@ -229,7 +243,7 @@ impl MachineAndModel {
                         if well { ("applied", "effective") } else { ("failed", "none") };
                     let number = self.model.numbers.len() as u64;
                     let body = self.world.report(&alias(p), "a", number, answer, effect);
-                    self.both(body, |model| model.running = None);
+                    self.both(body, |model| model.end(well));
                 }
             }
             Event::Continue(ms) => {

@@ -1,8 +1,10 @@
 //! The charter of the test world: lines that a script replaces or adds to.
 
+use quorate_attest::charter::Version;
+
 use super::{OPERATORS, coordinator, origin, signer};
 
-/// The charter's lines; a script replaces or adds some.
+/// The charter's lines; a script replaces or adds some. The rules are the newest.
 const CHARTER: &[&str] = &[
     "faults 1",
     "threshold 3",
@@ -43,7 +45,7 @@ fn one_team() -> Vec<String> {
 /// Gives each of `members` a party `org-X` with the operator `op-X`, in a BFT cluster `c`.
 fn of_parties(members: &str) -> Vec<String> {
     let members: Vec<&str> = members.split(' ').collect();
-    let fixed = ["rule * version 4", "rule * parties on", "rule c quorum bft"];
+    let fixed = ["rule * parties on", "rule c quorum bft"];
     let mut lines: Vec<String> = fixed.map(String::from).into();
     for (id, owner) in ["1", "2", "3", "4"].into_iter().zip(members.iter().cycle()) {
         lines.push(format!("coordinator {}", coordinator(id).vkey()));
@@ -63,6 +65,7 @@ fn of_parties(members: &str) -> Vec<String> {
 /// The change `parties a b c d` replaces the keys and members, and `key PARTY ID` adds an operator.
 pub(crate) fn charter_text(epoch: u64, previous: &str, changes: &[String]) -> String {
     let mut lines: Vec<String> = CHARTER.iter().map(ToString::to_string).collect();
+    lines.push(format!("rule * version {}", Version::LATEST.number()));
     let parties = changes.iter().rev().find_map(|change| change.strip_prefix("parties "));
     lines.extend(parties.map_or_else(one_team, of_parties));
     for change in changes.iter().filter(|change| !change.starts_with("parties ")) {

@@ -22,7 +22,7 @@ use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
-use quorate_core::{Applied, Body, Command, Grounds, Ledger, LogId, Machine, Request};
+use quorate_core::{Applied, Body, Command, DecisionInputs, Ledger, LogId, Machine, Request};
 use zeroize::Zeroizing;
 
 use charter::charter_text;
@@ -246,7 +246,7 @@ impl World {
                 .machine
                 .grounds(cluster, number)
                 .into_iter()
-                .flat_map(Grounds::facts)
+                .flat_map(DecisionInputs::facts)
                 .collect();
             let signed = |fact: &&Signed<Observe>| {
                 let agent = fact.statement.agent.as_str();

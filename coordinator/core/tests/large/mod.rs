@@ -38,12 +38,15 @@ fn ban(world: &mut World, padding: usize) -> Proposal {
 
 /// Opens a ban whose leaf cannot hold all votes, and lets every added agent vote in one note.
 fn voted(verdict: Verdict) -> World {
-    let mut world = world(&["rule * version 2"]);
+    let mut world = world(&[]);
     let proposal = ban(&mut world, 90);
     world.apply(Body::Open(proposal)).outcome.expect("it opens");
     let voters = added();
     let voters: Vec<&str> = voters.iter().map(String::as_str).collect();
     world.apply(world.vote("ban", verdict, &voters)).outcome.expect("the votes count");
+    if verdict == Verdict::Reject {
+        world.apply(world.vote("ban", verdict, &["ana", "ben"])).outcome.expect("it is lost");
+    }
     world
 }
 
@@ -77,7 +80,7 @@ fn a_large_proposal_can_be_vetoed_or_rejected_after_everybody_voted() {
 
 #[test]
 fn a_proposal_that_cannot_fit_with_its_votes_is_not_opened() {
-    let mut world = world(&["rule * version 2", "class c cluster 99/100 2 0 0 600000"]);
+    let mut world = world(&["class c cluster 99/100 2 0 0 600000"]);
     let proposal = ban(&mut world, 90);
     let refused = world.apply(Body::Open(proposal)).outcome.expect_err("it is too large");
     assert!(refused.to_string().contains("more than 65535"), "{refused}");
@@ -126,7 +129,7 @@ fn long_lists_have_one_canonical_compact_encoding() {
 
 #[test]
 fn the_position_of_a_removed_agent_is_dropped_when_the_next_one_is_recorded() {
-    let mut world = world(&["rule * version 2"]);
+    let mut world = world(&[]);
     let (agents, has) = (added(), |world: &World, id: &str| {
         world.machine.state().position(signer(id).vkey().name()).is_some()
     });
