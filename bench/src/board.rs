@@ -42,8 +42,8 @@ pub struct Report {
     pub response_ms: Vec<f64>,
     /// Until the first contentful paint.
     pub paint_ms: Vec<f64>,
-    /// Until every badge shows that its decision is verified.
-    pub verified_ms: Vec<f64>,
+    /// Until the first page shows the newest decision as verified, which takes the whole log.
+    pub verified_ms: f64,
     /// The machine, as it was before the loads.
     pub machine: Machine,
 }
@@ -93,25 +93,22 @@ fn shrink(charter: &mut Charter) -> Result<()> {
 fn load(binary: &Path, root: &Path, decisions: u64) -> Result<Report> {
     let board = Board::serve(binary, &root.join("config.toml"), &[], &root.join("board.log"));
     let mut browser = Browser::start(root);
-    let (response_ms, paint_ms, verified_ms) = Default::default();
+    let (response_ms, paint_ms) = Default::default();
     let machine = Machine::now();
+    browser.open(&board.url("/"));
+    let badge = browser.badge(CLUSTER, &format!("1.{decisions}"));
+    ensure!(badge == "verified", "the newest decision is not verified: {}", browser.text(".badge"));
+    let verified_ms = browser.eval("performance.now()").as_f64().context("a time")?;
     let mut report = Report { decisions, response_ms, paint_ms, verified_ms, machine };
     for _ in 0..LOADS {
         // Ends the previous page's updates.
         browser.open("about:blank");
         browser.open(&board.url("/"));
         let mut time = |script: &str| browser.wait(script).as_f64().context("a time");
-        report.verified_ms.push(time("'ready' in document.body.dataset && performance.now()")?);
         report.response_ms.push(time("performance.getEntriesByType('navigation')[0].responseEnd")?);
         report
             .paint_ms
             .push(time("performance.getEntriesByName('first-contentful-paint')[0]?.startTime")?);
-        let badge = browser.badge(CLUSTER, &format!("1.{decisions}"));
-        ensure!(
-            badge == "verified",
-            "the newest decision is not verified: {}",
-            browser.text(".badge")
-        );
         let tiles = browser.eval("document.querySelectorAll('[data-testid=tile]').length");
         ensure!(tiles == MEMBERS, "the page shows {tiles} members");
     }
@@ -138,11 +135,8 @@ impl Report {
             "the overview at {} decisions and {MEMBERS} members, {LOADS} loads",
             self.decisions
         )?;
-        for (name, times) in [
-            ("page received", &self.response_ms),
-            ("first paint", &self.paint_ms),
-            ("badges verified", &self.verified_ms),
-        ] {
+        for (name, times) in [("page received", &self.response_ms), ("first paint", &self.paint_ms)]
+        {
             let slowest = times.iter().copied().fold(0.0, f64::max);
             writeln!(
                 out,
@@ -150,6 +144,7 @@ impl Report {
                 median(times)
             )?;
         }
+        writeln!(out, "log verified     after  {:>6.0} ms", self.verified_ms)?;
         writeln!(out, "limit of the median first paint: {PAINT_MS_MAX} ms")
     }
 }

@@ -23,6 +23,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "quorate-coordinator",
         &[
             "quorate-attest",
+            "quorate-client",
             "quorate-core",
             "quorate-macros",
             "quorate-platform",

@@ -26,7 +26,7 @@ pub(crate) struct BoardArgs {
     /// The loopback address to serve on; port 0 picks a free one
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7780", value_parser = loopback)]
     listen: SocketAddr,
-    /// The charter you trust, against which the browser verifies [default: the context's]
+    /// The charter you trust, against which decisions are verified [default: the context's]
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
     /// Also answer for this host name, such as that of your own reverse proxy
@@ -61,7 +61,7 @@ struct BoardView {
 
 impl View for BoardView {
     fn draw(&self, paper: &mut Paper) {
-        let unpinned = "none; add --charter FILE, or pin it in the browser";
+        let unpinned = "none, so nothing is verified; add --charter FILE";
         paper.facts(&[
             ("board", self.url.clone()),
             ("pinned charter", self.pinned_charter.as_deref().unwrap_or(unpinned).to_owned()),
@@ -74,7 +74,7 @@ pub(crate) async fn run(args: BoardArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let mut options = board::Options::default();
     if let Some(path) = args.charter.or(session.context.charter) {
-        options.pin = Some(read_charter(&path)?.id());
+        options.pin = Some(read_charter(&path)?);
     }
     (options.contexts, options.hosts) = (session.context.contexts, args.hosts);
     let failed = |error: std::io::Error| {
@@ -85,7 +85,7 @@ pub(crate) async fn run(args: BoardArgs, env: &Env) -> CommandResult {
     let listener = TcpListener::bind(args.listen).await.map_err(failed)?;
     env.printer.print(&BoardView {
         url: format!("http://{}/", listener.local_addr().map_err(failed)?),
-        pinned_charter: options.pin.map(|id| id.to_string()),
+        pinned_charter: options.pin.as_ref().map(|charter| charter.id().to_string()),
     })?;
     env.printer.say("Press Ctrl-C to stop.");
     board::serve(listener, session.client, options).await.map_err(failed)?;

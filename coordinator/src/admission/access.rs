@@ -180,10 +180,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/log", Admits::Roles(READERS), Lane::Questions),
     ("/log/", Admits::Roles(READERS), Lane::Questions),
     ("/members", Admits::Roles(READERS), Lane::Questions),
-    ("/proofs/", Admits::Roles(READERS), Lane::Questions),
     ("/proposals/", Admits::Roles(READERS), Lane::Questions),
-    ("/verify", Admits::Roles(READERS), Lane::Questions),
-    ("/verify/offline", Admits::Roles(READERS), Lane::Questions),
 ];
 
 /// Returns the row of a path. A row that ends in `/` covers everything below it, except the root.

@@ -1,26 +1,32 @@
-//! Verification of the log, and of certificates against it. This module makes no calls.
+//! Verification of the log, and of certificates against it.
 //!
 //! The votes that a decision needs depend on the log before it: on amendments, on members that were
 //! declared dead, and on keys that signed twice. So every entry is validated, by the same code as
 //! in coordinators and agents. Entries count only once a cosigned head confirms them, so a faulty
 //! coordinator cannot leave false ones behind.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_attest::certificate::{Trusted, verify_leaf};
 use quorate_attest::charter::Charter;
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::history::{History, LeafRefused};
-use quorate_attest::id::{ClusterId, KeyName, ProposalId};
+use quorate_attest::id::{ClusterId, KeyName, ProposalId, Word};
 use quorate_attest::leaf::{Assembler, Leaf};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::{DecisionNumber, FencingToken, LeafIndex};
 use quorate_attest::proposal::Proposal as Statement;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
+use quorate_platform::blocking;
+use quorate_proto::client::Client;
+use quorate_proto::pb::v1::{self as pb, Consistency, View};
 
 use crate::error::{Error, ErrorKind};
+use crate::query::page_size;
 
 /// A decision that enough voters approved and enough coordinators cosigned, under charters that
 /// lead back to the pinned one.
@@ -45,8 +51,24 @@ pub struct VerifiedDecision {
     pub certificate: Vec<u8>,
 }
 
-/// The leaf hash of each decision, or `None` once it is void.
-type Decisions = BTreeMap<(ClusterId, DecisionNumber), Option<Hash>>;
+/// What is remembered of a decision in the verified log.
+#[derive(Debug)]
+pub struct LoggedDecision {
+    /// The index of its leaf.
+    pub index: LeafIndex,
+    /// The hash of its leaf.
+    pub hash: Hash,
+    /// The fencing token.
+    pub token: FencingToken,
+    /// The kind of remediation.
+    pub kind: Kind,
+    /// The target.
+    pub target: Word,
+    /// Whether a later entry cancels or refuses it.
+    pub is_void: bool,
+}
+
+type Decisions = BTreeMap<(ClusterId, DecisionNumber), LoggedDecision>;
 
 /// The part of the log that is verified and confirmed by a cosigned head.
 #[derive(Debug)]
@@ -69,6 +91,7 @@ pub struct Extension {
     assembler: Assembler,
     charters: Vec<(LeafIndex, Charter)>,
     decisions: Decisions,
+    voids: BTreeSet<(ClusterId, DecisionNumber)>,
 }
 
 impl VerifiedLog {
@@ -80,6 +103,16 @@ impl VerifiedLog {
     /// Returns the newest verified charter.
     pub(crate) fn charter(&self) -> Option<&Charter> {
         self.verified.as_ref().map(|(history, _)| history.charter())
+    }
+
+    /// Returns the number of verified entries.
+    pub fn size(&self) -> u64 {
+        self.verified.as_ref().map_or(0, |(history, _)| history.size().get())
+    }
+
+    /// Returns the decision with this number, if the verified log has it.
+    pub fn decision(&self, cluster: &str, number: u64) -> Option<&LoggedDecision> {
+        self.decisions.get(&(cluster.parse().ok()?, DecisionNumber::new(number).ok()?))
     }
 
     /// Begins to extend the log up to `head`, unless that is no newer than what is verified.
@@ -103,13 +136,21 @@ impl VerifiedLog {
             assembler: Assembler::default(),
             charters: Vec::new(),
             decisions: Decisions::new(),
+            voids: BTreeSet::new(),
         })
     }
 
     /// Adopts the entries of `extension` if its head confirms them, and otherwise changes nothing.
     pub fn commit(&mut self, extension: Extension, now: LogTime) -> Result<(), Error> {
         let Extension {
-            head, is_from_the_start, missing_pin, history, charters, decisions, ..
+            head,
+            is_from_the_start,
+            missing_pin,
+            history,
+            charters,
+            decisions,
+            voids,
+            ..
         } = extension;
         if let Some(pin) = missing_pin {
             return Err(unverified(format!(
@@ -141,6 +182,9 @@ impl VerifiedLog {
         }
         self.verified = trusted.map(|trusted| (history, trusted));
         self.decisions.extend(decisions);
+        for void in voids {
+            self.decisions.entry(void).and_modify(|decision| decision.is_void = true);
+        }
         Ok(())
     }
 
@@ -155,15 +199,15 @@ impl VerifiedLog {
         let (cluster, token) = (&decision.cluster, decision.token());
         // The votes were counted when this exact leaf was validated.
         match self.decisions.get(&(cluster.clone(), decision.number)) {
-            Some(Some(hash)) if *hash == proved.hash => {}
-            Some(None) => {
+            Some(logged) if logged.is_void => {
                 let message = format!(
                     "decision {token} of {cluster} was cancelled or refused; `quorate decision \
                      show {cluster}/{token}` says why"
                 );
                 return Err(Error::new(ErrorKind::Voided, message));
             }
-            Some(Some(_)) | None => {
+            Some(logged) if logged.hash == proved.hash => {}
+            Some(_) | None => {
                 return Err(unverified(format!(
                     "the verified log does not contain this decision {token} of {cluster}"
                 )));
@@ -186,6 +230,36 @@ impl Extension {
     pub fn missing(&self) -> std::ops::Range<u64> {
         let validated = self.history.as_ref().map_or(0, |history| history.size().get());
         validated + self.assembler.pending()..self.head.checkpoint.size.get()
+    }
+
+    /// Fetches and validates the entries that it still needs.
+    pub async fn fetch(mut self, calls: &Client) -> Result<Self, Error> {
+        while !self.missing().is_empty() {
+            let missing = self.missing();
+            let count = usize::try_from(missing.end - missing.start).unwrap_or(usize::MAX);
+            let request = pb::ListLeavesRequest {
+                page_size: page_size(count),
+                from_index: missing.start,
+                consistency: Consistency::Stale.into(),
+                view: View::Full.into(),
+                ..Default::default()
+            };
+            let leaves = calls.list_leaves(request).await?.leaves;
+            if leaves.is_empty() {
+                return Err(unverified(format!(
+                    "the head has {} entries, but the coordinator's log ends after {}",
+                    missing.end, missing.start
+                )));
+            }
+            let validated = blocking::on_a_thread(move || {
+                let mut entries = leaves.iter().take(count);
+                entries.try_for_each(|leaf| self.push(&leaf.content)).map(|()| self)
+            });
+            self = validated.await.map_err(|why| {
+                Error::caused(ErrorKind::Unverified, "cannot validate the log", &why)
+            })??;
+        }
+        Ok(self)
     }
 
     /// Validates the next entry.
@@ -221,10 +295,18 @@ impl Extension {
                 self.missing_pin.take_if(|pin| signed.is_approved_by(pin));
             }
             Leaf::Decision(decision) => {
-                self.decisions.insert((decision.cluster, decision.number), Some(recorded.hash));
+                let logged = LoggedDecision {
+                    index: recorded.index,
+                    hash: recorded.hash,
+                    token: decision.token(),
+                    kind: decision.proposal.kind,
+                    target: decision.proposal.target,
+                    is_void: false,
+                };
+                self.decisions.insert((decision.cluster, decision.number), logged);
             }
             Leaf::Void(void) => {
-                self.decisions.extend(void.decision().map(|number| ((void.cluster, number), None)));
+                self.voids.extend(void.decision().map(|number| (void.cluster, number)));
             }
             Leaf::Outcome(_)
             | Leaf::Evidence(_)
@@ -234,6 +316,13 @@ impl Extension {
         }
         Ok(())
     }
+}
+
+/// Returns the time by this host's clock.
+pub fn now() -> Result<LogTime, Error> {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    LogTime::new(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
+        .map_err(|why| Error::caused(ErrorKind::Configuration, "this host's clock is wrong", &why))
 }
 
 pub(crate) fn unverified(message: impl Into<String>) -> Error {

@@ -161,21 +161,14 @@ impl Browser {
     }
 
     /// Waits until the board shows a decision with a settled badge, and returns the badge's state:
-    /// `verified`, `unpinned`, `invalid` or `unavailable`.
+    /// `verified`, `unverified`, `voided` or `invalid`.
     #[track_caller]
     pub fn badge(&mut self, cluster: &str, token: &str) -> String {
-        let settled = ":not([data-state=unchecked], [data-state=checking])";
+        let settled = ":not([data-state=uncertified], [data-state=checking])";
         let badge =
             json!(format!(".badge[data-cluster='{cluster}'][data-token='{token}']{settled}"));
         let state = self.wait(&format!("document.querySelector({badge})?.dataset.state"));
         state.as_str().unwrap_or_default().to_owned()
-    }
-
-    /// Chooses a file in the `<input>` that matches `selector`.
-    pub fn choose_file(&mut self, selector: &str, file: &Path) {
-        let find = json!({ "expression": format!("document.querySelector({})", json!(selector)) });
-        let input = self.call("Runtime.evaluate", find)["result"]["objectId"].take();
-        self.call("DOM.setFileInputFiles", json!({ "objectId": input, "files": [file] }));
     }
 
     /// Sets the size of the viewport, in CSS pixels.

@@ -13,19 +13,17 @@ use quorate_proto::{
 use super::{
     Options,
     frame::Frame,
+    verifier::Finding,
     widgets::{Badge, Chip, Command, Facts, Time, Tone, last, lasts, short, word},
 };
 
 pub(super) fn badge(decision: &pb::Decision, frame: &Frame) -> Badge {
-    Badge {
-        index: decision.leaf_index,
-        is_certified: decision.leaf_index < frame.certified,
-        cluster: decision.cluster.clone(),
-        token: decision.token.clone(),
-        kind: decision.kind.clone(),
-        target: decision.target.clone(),
-        voter: String::new(),
-    }
+    let finding = match &frame.verifier {
+        _ if decision.leaf_index >= frame.certified => Finding::Uncertified,
+        Some(verifier) => verifier.check(decision),
+        None => Finding::Unverified,
+    };
+    Badge::new(decision, finding)
 }
 
 /// Returns a decision's outcome, or its state before it has one.
@@ -74,7 +72,7 @@ pub(super) struct DecisionRow {
     pub(super) decision: pb::Decision,
     outcome: Chip,
     time: Option<Time>,
-    badge: Badge,
+    pub(super) badge: Badge,
 }
 
 impl HtmlSafe for DecisionRow {}

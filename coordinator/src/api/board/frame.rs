@@ -1,5 +1,7 @@
 //! The header of every page: the verdicts, the deployment, its mode and the age of the data.
 
+use std::sync::Arc;
+
 use quorate_attest::wording::FirstStep;
 use quorate_proto::pb::v1 as pb;
 
@@ -8,6 +10,7 @@ use super::{
     error::PageError,
     source::is_current,
     verdict::VerdictCard,
+    verifier::Verifier,
     widgets::{Chip, Time, Tone, lasts, millis},
 };
 
@@ -31,14 +34,17 @@ pub(super) struct Frame {
     /// The time of the newest certified head, and its size.
     pub(super) cosigned: Option<Time>,
     pub(super) certified: u64,
-    /// The id of the charter that `quorate board` was given, or nothing.
-    pub(super) pin: String,
+    /// Present if `quorate board` serves the page, and has a charter to verify against.
+    pub(super) verifier: Option<Arc<Verifier>>,
 }
 
 impl Frame {
     pub(super) async fn read(board: &Board, title: impl Into<String>) -> Result<Self, PageError> {
         let status = board.source.status().await?;
         let readings = board.source.readings().await?;
+        if let Some((verifier, head)) = board.verifier.as_ref().zip(status.head.as_ref()) {
+            verifier.follow(head).await;
+        }
         let now_ms = board.source.now_ms();
         let network = status.origin.rsplit_once('/').map_or("", |(network, _)| network).to_owned();
         let has_part = |wanted: &str| network.split('/').any(|part| part == wanted);
@@ -59,7 +65,7 @@ impl Frame {
             as_of: age.and_then(|age| now_ms.checked_sub(age)).map(|ms| Time::at(ms, now_ms)),
             cosigned: Time::of(status.head.as_ref().and_then(|head| head.time), now_ms),
             certified: status.head.as_ref().map_or(0, |head| head.size),
-            pin: board.options.pin.map(|id| id.to_string()).unwrap_or_default(),
+            verifier: board.verifier.clone(),
             network,
             status,
         })

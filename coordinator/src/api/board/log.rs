@@ -15,7 +15,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::{
-    Board,
+    Board, cards,
     error::{Page, PageError, render},
     frame::Frame,
     proposal::{DecisionAccount, read_decision},
@@ -127,15 +127,17 @@ impl Row {
         {
             row.summary = crate::api::grpc::leaf_summary(&parsed);
             row.cluster = decision.cluster.to_string();
-            row.badge = Some(Badge {
-                index: leaf.index,
-                is_certified: leaf.certified,
+            let shown = pb::Decision {
+                leaf_index: leaf.index,
                 cluster: row.cluster.clone(),
+                number: decision.number.get(),
                 token: decision.token().to_string(),
                 kind: decision.proposal.kind.to_string(),
                 target: decision.proposal.target.to_string(),
-                voter: String::new(),
-            });
+                leaf: leaf.content.clone(),
+                ..Default::default()
+            };
+            row.badge = Some(cards::badge(&shown, frame));
         }
         row
     }

@@ -1,12 +1,12 @@
 //! The board: read-only web pages about the deployment and its log.
 //!
 //! The pages are rendered from the public gRPC API and are complete without JavaScript. A
-//! coordinator serves them about itself. `quorate board` renders them on the operator's host, so
-//! that neither the markup nor the verifier comes from a coordinator.
+//! coordinator serves them about itself. `quorate board` renders them on the operator's host, where
+//! `verifier` checks the decisions against the pinned charter.
 //!
 //! `source` reads the API. `widgets`, `verdict`, `cards` and `timeline` turn its messages into the
-//! parts in `templates/parts`. `overview`, `log`, `proposal`, `incident`, `drills` and `tools` are the
-//! pages. `proofs` and `events` serve the script in `assets`, which verifies certificates.
+//! parts in `templates/parts`. `overview`, `log`, `proposal`, `incident`, `drills` and `help` are the
+//! pages. The script in `assets` keeps them current, prompted by `events`.
 
 mod assets;
 mod cards;
@@ -15,33 +15,33 @@ mod error;
 mod events;
 mod frame;
 mod guard;
+mod help;
 mod incident;
 mod log;
 mod overview;
-mod proofs;
 mod proposal;
 mod source;
 mod timeline;
-mod tools;
 mod verdict;
+mod verifier;
 mod widgets;
 
 use std::{io, sync::Arc};
 
 use axum::{Router, middleware, routing::get};
-use quorate_attest::id::CharterId;
+use quorate_attest::charter::Charter;
 use quorate_proto::client::Client;
 use tokio::net::TcpListener;
 
 pub(crate) use self::guard::local_hosts_only;
-use self::source::Source;
+use self::{source::Source, verifier::Verifier};
 use crate::api::grpc::Context;
 
 /// The settings of a board that [`serve`] renders for one operator.
 #[derive(Debug, Clone, Default)]
 pub struct Options {
-    /// The charter that the operator trusts. Without one, the browser asks for it.
-    pub pin: Option<CharterId>,
+    /// The charter that the operator trusts. Without one, the board verifies nothing.
+    pub pin: Option<Charter>,
     /// The client contexts that suggested commands may name.
     pub contexts: Vec<String>,
     /// Host names to accept besides `localhost` and loopback addresses.
@@ -53,6 +53,7 @@ pub struct Options {
 struct Board {
     source: Arc<dyn Source>,
     options: Arc<Options>,
+    verifier: Option<Arc<Verifier>>,
 }
 
 /// Serves the board on `listener`, reading from the coordinators of `client`.
@@ -61,13 +62,14 @@ struct Board {
 /// The listener failed. Otherwise the function does not return.
 pub async fn serve(listener: TcpListener, client: Client, options: Options) -> io::Result<()> {
     let hosts = options.hosts.clone();
-    let router = router(Board { source: Arc::new(client), options: Arc::new(options) });
+    let verifier = options.pin.clone().map(|pin| Arc::new(Verifier::new(pin, client.clone())));
+    let router = router(Board { source: Arc::new(client), options: Arc::new(options), verifier });
     axum::serve(listener, local_hosts_only(router, hosts)).await
 }
 
 /// Returns the routes of a coordinator's own board.
 pub(crate) fn embedded(context: Context) -> Router {
-    router(Board { source: Arc::new(context), options: Arc::default() })
+    router(Board { source: Arc::new(context), options: Arc::default(), verifier: None })
 }
 
 /// Every path here needs a row in `admission::access::PATHS`.
@@ -78,20 +80,13 @@ fn router(board: Board) -> Router {
         .route("/clusters/{name}", get(overview::cluster))
         .route("/drills", get(drills::list))
         .route("/events", get(events::events))
-        .route("/help", get(tools::help))
+        .route("/help", get(help::help))
         .route("/incidents", get(incident::list))
         .route("/incidents/{cluster}/{id}", get(incident::one))
         .route("/log", get(log::list))
         .route("/log/{name}", get(log::entry))
         .route("/members", get(overview::members))
-        .route("/proofs/charters", get(proofs::charters))
-        .route("/proofs/charters/{epoch}", get(proofs::charter))
-        .route("/proofs/checkpoint", get(proofs::checkpoint))
-        .route("/proofs/consistency/{from}/{to}", get(proofs::consistency))
-        .route("/proofs/leaves/{from}", get(proofs::leaves))
         .route("/proposals/{id}", get(proposal::one))
-        .route("/verify", get(tools::verify))
-        .route("/verify/offline", get(tools::offline))
         .route_layer(middleware::map_response(guard::add_headers))
         .with_state(board)
 }

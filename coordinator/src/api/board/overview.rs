@@ -96,7 +96,7 @@ async fn overview(board: &Board, only: String) -> Page {
         }),
         source.coordinators(frame.is_current),
     )?;
-    // An older coordinator has no drafts to list. After another failure, they are shown as alarms.
+    // If the drafts cannot be listed, they are shown as alarms.
     let drafts = source.list_drafts(pb::ListDraftsRequest::default()).await.ok();
     let (mut alarms, mut restrictions) = (Vec::new(), Vec::new());
     for read in frame.readings.iter().filter(|it| is_shown(&it.cluster)) {
@@ -372,9 +372,7 @@ impl Tile {
         frame: &Frame,
         is_detailed: bool,
     ) -> Self {
-        // A released coordinator sends only the state that the rules see.
-        let is_known = member.health() != MemberState::Unspecified;
-        let state = match if is_known { member.health() } else { member.state() } {
+        let state = match member.health() {
             _ if member.removed => Chip::new(Tone::Quiet, "removed"),
             _ if reading.retired && member.tombstoned_by.is_empty() => {
                 Chip::new(Tone::Quiet, "not in the system's list")

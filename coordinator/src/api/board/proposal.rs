@@ -11,7 +11,7 @@ use super::{
     error::{Page, PageError, render},
     frame::Frame,
     timeline::Timeline,
-    widgets::{Badge, Command, Facts, last, lasts, short, word},
+    widgets::{Command, Facts, last, lasts, short, word},
 };
 
 #[derive(Template)]
@@ -97,7 +97,6 @@ impl HtmlSafe for DecisionAccount {}
 struct Vote {
     name: String,
     key_id: String,
-    badge: Badge,
 }
 
 impl DecisionAccount {
@@ -108,7 +107,6 @@ impl DecisionAccount {
             votes.extend(signed.votes.lines.into_iter().map(|line| Vote {
                 name: last(&line.name).to_owned(),
                 key_id: line.key_id.to_string(),
-                badge: Badge { voter: line.name, ..cards::badge(&decision, frame) },
             }));
         }
         let facts = Facts::default()

@@ -5,12 +5,11 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::{
-    client::{CallError, Client, DECODE_BYTES_MAX, Route},
+    client::{Client, DECODE_BYTES_MAX, Route},
     pb::v1::{
         self as pb, Consistency, agents_server::Agents, automation_client::AutomationClient,
-        automation_server::Automation, charters_server::Charters, log_server::Log,
-        notifications_server::Notifications, proposals_server::Proposals, quorum_server::Quorum,
-        status_server::Status as StatusService,
+        automation_server::Automation, log_server::Log, notifications_server::Notifications,
+        proposals_server::Proposals, quorum_server::Quorum, status_server::Status as StatusService,
     },
 };
 use tonic::{Request, metadata::MetadataValue};
@@ -69,11 +68,7 @@ reads! {
     Agents.list_facts(ListFactsRequest) -> ListFactsResponse;
     Automation.list_budgets(ListBudgetsRequest) -> ListBudgetsResponse;
     Automation.list_incidents(ListIncidentsRequest) -> ListIncidentsResponse;
-    Charters.get_charter(GetCharterRequest) -> GetCharterResponse;
-    Charters.list_charters(ListChartersRequest) -> ListChartersResponse;
     Log.get_certificate(GetCertificateRequest) -> GetCertificateResponse;
-    Log.get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse;
-    Log.get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse;
     Log.get_decision(GetDecisionRequest) -> GetDecisionResponse;
     Log.get_leaf(GetLeafRequest) -> GetLeafResponse;
     Log.list_decisions(ListDecisionsRequest) -> ListDecisionsResponse;
@@ -95,7 +90,7 @@ pub(super) trait Source: ReadRpcs {
     /// Lists at least the incidents that are not over, without a scan of the log.
     async fn active_incidents(&self, cluster: &str) -> ReadResult<pb::ListIncidentsResponse>;
 
-    /// Lists the readings of all clusters; none if the coordinator is of a version without them.
+    /// Lists the readings of all clusters.
     async fn readings(&self) -> ReadResult<Vec<pb::ClusterReading>>;
 
     /// Returns the present time in POSIX milliseconds.
@@ -208,10 +203,7 @@ impl Source for Client {
     }
 
     async fn readings(&self) -> ReadResult<Vec<pb::ClusterReading>> {
-        match self.cluster_readings().await {
-            Err(CallError::NotServed { .. }) => Ok(Vec::new()),
-            answer => Ok(answer?),
-        }
+        Ok(self.cluster_readings().await?)
     }
 
     fn now_ms(&self) -> u64 {

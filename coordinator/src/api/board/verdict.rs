@@ -60,11 +60,11 @@ impl VerdictCard {
     }
 }
 
-/// Returns the verdict that stands for that of a released coordinator.
+/// Returns the verdict on a cluster that was added between the reads of the status and the readings.
 fn not_given() -> pb::ClusterVerdict {
     pb::ClusterVerdict {
         state: ServiceState::Unknown.into(),
-        summary: "this coordinator is too old to give a verdict".to_owned(),
+        summary: "the coordinator has no readings of it yet".to_owned(),
         command: shell::quorate("status").into(),
         ..Default::default()
     }
@@ -97,11 +97,11 @@ mod tests {
             ..Default::default()
         };
         let readings = [reading("cache", serving), reading("kv", lost)];
-        let cards = VerdictCard::all(&["cache", "old", "kv"].map(cluster), &readings, NOW_MS);
+        let cards = VerdictCard::all(&["cache", "new", "kv"].map(cluster), &readings, NOW_MS);
         let headlines: Vec<_> = cards.iter().map(|card| card.headline.as_str()).collect();
         assert_eq!(
             headlines,
-            ["kv is not serving", "the state of old is unknown", "cache is serving"]
+            ["kv is not serving", "the state of new is unknown", "cache is serving"]
         );
         let page = cards[0].render().unwrap();
         for part in ["&#60;n2&#62; does", "2m 14s ago", "<code>quorate declare-dead kv</code>"] {

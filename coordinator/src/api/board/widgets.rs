@@ -3,7 +3,10 @@
 use askama::{Template, filters::HtmlSafe};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::wording::Suggestion;
+use quorate_proto::pb::v1 as pb;
 use quorate_proto::wkt::{Duration, Timestamp};
+
+use super::verifier::Finding;
 
 /// A time, shown relative to now and in UTC. The script keeps the relative part running.
 #[derive(Debug, Clone, Template)]
@@ -135,19 +138,29 @@ impl Command {
     }
 }
 
-/// The place for the browser's verdict on a decision. The server claims nothing. It lists the facts
-/// that the page shows, and the script compares them with the signed leaf.
+/// Says whether this host has verified a decision.
 #[derive(Debug, Clone, Template)]
 #[template(path = "parts/badge.html")]
 pub(super) struct Badge {
-    pub(super) index: u64,
-    pub(super) is_certified: bool,
-    pub(super) cluster: String,
-    pub(super) token: String,
-    pub(super) kind: String,
-    pub(super) target: String,
-    /// The key name of one approver, if the badge is for that vote.
-    pub(super) voter: String,
+    cluster: String,
+    token: String,
+    state: &'static str,
+    text: String,
+}
+
+impl Badge {
+    pub(super) fn new(decision: &pb::Decision, finding: Finding) -> Self {
+        let (state, text) = match finding {
+            Finding::Unverified => ("unverified", "not verified".to_owned()),
+            Finding::Uncertified => ("uncertified", "not certified yet".to_owned()),
+            Finding::Checking(None) => ("checking", "… checking".to_owned()),
+            Finding::Checking(Some(why)) => ("checking", format!("– cannot verify now: {why}")),
+            Finding::Verified => ("verified", "✔ verified on this host".to_owned()),
+            Finding::Voided => ("voided", "◐ void, as verified on this host".to_owned()),
+            Finding::Invalid(why) => ("invalid", format!("✖ INVALID: {why}")),
+        };
+        Self { cluster: decision.cluster.clone(), token: decision.token.clone(), state, text }
+    }
 }
 
 impl HtmlSafe for Badge {}

@@ -1,20 +1,15 @@
 //! Fetches certificates and the log for the verifier. If one coordinator's answer does not verify,
 //! the others are asked.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use quorate_attest::head::CosignedHead;
-use quorate_attest::log_time::LogTime;
 use quorate_attest::proof::TlogProof;
-use quorate_platform::blocking;
 use quorate_proto::pb::v1::get_certificate_request::Of;
-use quorate_proto::pb::v1::{self as pb, Consistency, View};
+use quorate_proto::pb::v1::{self as pb, Consistency};
 
 use super::Client;
 use crate::decision::Decision;
 use crate::error::{Error, ErrorKind};
-use crate::query::page_size;
-use crate::verifier::{VerifiedDecision, VerifiedLog, invalid_certificate, unverified};
+use crate::verifier::{VerifiedDecision, VerifiedLog, invalid_certificate, now, unverified};
 
 impl Client {
     /// Fetches the certificate of `decision`, verifies it like [`Client::verify_certificate`], and
@@ -65,7 +60,7 @@ impl Client {
     /// amendments and recoveries of the coordinators, before and after that charter.
     ///
     /// The first call downloads and validates the whole log; later calls read only what is new. The
-    /// client keeps the charters and one hash for each decision in memory.
+    /// client keeps the charters and a few facts of each decision in memory.
     ///
     /// # Errors
     /// [`ErrorKind::Unverified`] if the certificate or the log is invalid, [`ErrorKind::Voided`] if
@@ -97,43 +92,12 @@ impl Client {
     }
 
     async fn extend(&self, log: &mut VerifiedLog, head: CosignedHead) -> Result<(), Error> {
-        let Some(mut extension) = log.extension(head) else { return Ok(()) };
-        while !extension.missing().is_empty() {
-            let missing = extension.missing();
-            let count = usize::try_from(missing.end - missing.start).unwrap_or(usize::MAX);
-            let request = pb::ListLeavesRequest {
-                page_size: page_size(count),
-                from_index: missing.start,
-                consistency: Consistency::Stale.into(),
-                view: View::Full.into(),
-                ..Default::default()
-            };
-            let leaves = self.calls.list_leaves(request).await?.leaves;
-            if leaves.is_empty() {
-                return Err(unverified(format!(
-                    "the head has {} entries, but the coordinator's log ends after {}",
-                    missing.end, missing.start
-                )));
-            }
-            let validated = blocking::on_a_thread(move || {
-                let mut entries = leaves.iter().take(count);
-                entries.try_for_each(|leaf| extension.push(&leaf.content)).map(|()| extension)
-            });
-            extension = validated.await.map_err(|why| {
-                Error::caused(ErrorKind::Unverified, "cannot validate the log", &why)
-            })??;
-        }
-        log.commit(extension, now()?)?;
+        let Some(extension) = log.extension(head) else { return Ok(()) };
+        log.commit(extension.fetch(&self.calls).await?, now()?)?;
         if let Some(charter) = log.charter() {
             self.follow_authorities(charter.epoch.get()).await;
             self.authorities.material.follow_charter(charter);
         }
         Ok(())
     }
-}
-
-fn now() -> Result<LogTime, Error> {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    LogTime::new(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX))
-        .map_err(|why| Error::caused(ErrorKind::Configuration, "this host's clock is wrong", &why))
 }

@@ -1,5 +1,6 @@
 //! The board without a browser: who may read it, its headers, and bad requests.
 
+use quorate_harness::board::Board;
 use quorate_tests::deployment::Options;
 use quorate_tests::wait;
 use reqwest::RequestBuilder;
@@ -24,6 +25,35 @@ fn anonymous(site: &Site) -> reqwest::Client {
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let tls = tls.expect("versions").with_root_certificates(roots).with_no_client_auth();
     reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().expect("a client")
+}
+
+/// Waits until a page has `words`, and returns it.
+async fn page_with(site: &Site, url: &str, words: &str) -> String {
+    wait::until(words, WITHIN, async || {
+        Some(fetch(site.client().get(url)).await.1).filter(|page| page.contains(words))
+    })
+    .await
+}
+
+/// A coordinator and a board without a pin claim nothing, and another charter makes all invalid.
+async fn only_a_pinned_board_verifies(site: &Site, pinned: &Board, embedded: &str) {
+    let stranger = site.deployment.root.join("stranger.leaf");
+    std::fs::write(&stranger, &quorate_world::World::new().leaves[0]).expect("a file");
+    let mispinned = site.board(&["--charter", &stranger.display().to_string()]);
+    let unpinned = site.unpinned_board(&[]);
+    let pin = site.deployment.charter.statement.id().to_string();
+    for path in ["/", "/log", "/log/1"] {
+        let page = page_with(site, &pinned.url(path), "✔ verified on this host").await;
+        assert_has(&page, &["verifies decisions on this host", &pin]);
+        let page = page_with(site, &mispinned.url(path), "✖ INVALID").await;
+        assert_has(&page, &["does not verify", "does not contain the trusted charter"]);
+        assert!(!page.contains("✔ verified"), "{page}");
+        for url in [format!("{embedded}{path}"), unpinned.url(path)] {
+            let page = page_with(site, &url, ">not verified<").await;
+            assert_has(&page, &["Nothing on this page is verified", "quorate board --charter"]);
+            assert!(!page.contains("✔ verified"), "{page}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -63,8 +93,6 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
             ("/log/1.json", 200, "LEAF_KIND_DECISION"),
             ("/log/1.bin", 200, "quorate-decision/v1\n"),
             ("/log/1.tlog-proof", 200, "c2sp.org/tlog-proof@v1\n"),
-            ("/proofs/charters/1", 200, "quorate-charter/v1\n"),
-            ("/verify/offline", 200, "attachment"),
             ("/drills", 200, "quorate drill run"),
             ("/help", 200, "Badges"),
             ("/assets/board.js", 200, "text/javascript"),
@@ -82,6 +110,8 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
         }
         assert_eq!(fetch(client.post(format!("{base}/"))).await.0, 405);
     }
+
+    only_a_pinned_board_verifies(&site, &board, &embedded).await;
 
     let (status, text) = fetch(anonymous(&site).get(format!("{embedded}/"))).await;
     assert!(status == 401 && !text.contains("service:s1"), "{status}: {text}");

@@ -1,11 +1,9 @@
 //! The web board, in headless Chromium and over plain HTTP.
 
 mod first_screen;
-mod forged;
 mod http;
 mod outages;
 mod pages;
-mod verifier;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

@@ -75,10 +75,6 @@ async fn the_board_stays_useful_and_verified_through_outages() {
     for token in ["2.4", "1.3", "1.1"] {
         assert_eq!(browser.badge(&site.cluster, token), "verified", "{}", browser.text("main"));
     }
-    browser.open(&board.url("/verify"));
-    browser.eval("document.getElementById('walk').click()");
-    browser.wait_for_text(&id("result"), "4 decisions, charter epoch 3");
-    assert_has(&browser.text(&id("result")), &["✔ verified"]);
 
     site.deployment.kill_coordinators(&[2]);
     browser.open(&board.url("/"));

@@ -56,7 +56,7 @@ async fn an_operator_follows_a_decision_in_any_browser_setting() {
 
     follow_the_links(&site, &board, &mut browser);
     without_sight_or_mouse(&board, &mut browser);
-    pin_in_the_browser(&site, &mut browser);
+    without_a_pin(&site, &mut browser);
     assert_eq!(browser.take_errors(), [""; 0]);
     browser.eval("document.body.append(Object.assign(document.createElement('script'), { text: 'window.ran = 1' }))");
     assert!(browser.eval("window.ran").is_null(), "the policy blocks inline scripts");
@@ -68,7 +68,7 @@ async fn an_operator_follows_a_decision_in_any_browser_setting() {
         &page,
         &["PAUSED by o3", "halt service:s1", "effective", "Next allowed in ", "down"],
     );
-    assert_eq!(browser.text(&id("badge")), "not checked");
+    assert_eq!(browser.text(&id("badge")), "✔ verified on this host");
     assert!(!page.contains("Copy") && !page.contains("verified"), "{page}");
 }
 
@@ -143,7 +143,7 @@ const CONTRAST: &str = r"(() => {
 fn without_sight_or_mouse(board: &Board, browser: &mut Browser) {
     let words =
         "[...new Set(document.body.innerText.match(/[a-z✔✖▲●○]{3,}|[✔✖▲●○]/gi))].sort().join(' ')";
-    for path in ["/log/1", "/log", "/members", "/incidents", "/drills", "/verify", "/help", "/"] {
+    for path in ["/log/1", "/log", "/members", "/incidents", "/drills", "/help", "/"] {
         browser.open(&board.url(path));
         browser.wait("'ready' in document.body.dataset");
         browser.eval("document.getElementById('pause').click()");
@@ -204,31 +204,11 @@ fn press(browser: &mut Browser, key: &str, code: u32, text: &str) {
     }
 }
 
-/// Without a pin nothing is green, with another charter's all is red, and plain HTTP claims nothing.
-fn pin_in_the_browser(site: &Site, browser: &mut Browser) {
+/// Without a pin nothing is green, and the pages work under an allowed name.
+fn without_a_pin(site: &Site, browser: &mut Browser) {
     let board = site.unpinned_board(&["--allow-host", OTHER_HOST]);
-    let badge = |browser: &mut Browser, url: &str| {
-        browser.open(url);
-        (browser.badge(&site.cluster, "1.1"), browser.text(&id("badge")))
-    };
-    assert_eq!(badge(browser, &board.url("/")).1, "◐ consistent, charter not pinned");
-    browser.open(&board.url("/verify"));
-    let other = "ab".repeat(32);
-    browser.eval(&format!("document.getElementById('pin-digest').value = '{other}'"));
-    browser.eval("document.querySelector('#pin-form [type=submit]').click()");
-    assert_has(&badge(browser, &board.url("/")).1, &["✖ INVALID: charter"]);
-    browser.open(&board.url("/verify"));
-    browser.choose_file("#pin-file", &site.deployment.root.join("charter.leaf"));
-    let digest = site.deployment.charter.statement.id().to_string();
-    browser.wait_for_text(&id("pinned"), &digest["sha256:".len()..][..8]);
-    browser.eval("document.getElementById('walk').click()");
-    browser.wait_for_text(&id("result"), "✔ verified against the pinned charter");
-    screenshot(browser, "verify");
-    assert_eq!(badge(browser, &board.url("/")).1, "✔ verified against the pinned charter");
-    assert_eq!(browser.take_errors(), [""; 0]);
-
-    let (state, text) = badge(browser, &board.url("/").replace("127.0.0.1", OTHER_HOST));
-    assert_eq!((&*state, &*text), ("unavailable", "– cannot verify here: no HTTPS"));
+    browser.open(&board.url("/").replace("127.0.0.1", OTHER_HOST));
+    assert_eq!(browser.badge(&site.cluster, "1.1"), "unverified");
     assert_has(&browser.text("main"), &["halt service:s1", "PAUSED by o3"]);
     // Chromium notes that it ignores the opener policy there.
     assert!(browser.take_errors().iter().all(|error| error.contains("Cross-Origin-Opener-Policy")));
