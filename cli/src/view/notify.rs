@@ -91,7 +91,9 @@ impl View for ListNotificationsResponse {
     fn draw(&self, paper: &mut Paper) {
         read_line(paper, self.read.as_ref());
         if !self.replicated {
-            paper.line("rules version 1: this outbox is in one coordinator's memory only");
+            paper.line(
+                "rules version 1 has no outbox, so only outages are paged; run `quorate upgrade`",
+            );
         }
         for (sink, count) in &self.dropped {
             let text = paper.tone(Tone::Bad, format!("✖ {sink}: {count} were never delivered"));

@@ -41,9 +41,7 @@ impl Other {
         match self {
             Self::Own(_) => false,
             Self::Leaders(shared) => {
-                shared.is_replicated()
-                    && !handle.may_be_behind()
-                    && is_superseded(event, &shared.read(), sink)
+                !handle.may_be_behind() && is_superseded(event, &shared.read(), sink)
             }
         }
     }

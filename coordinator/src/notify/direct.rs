@@ -21,6 +21,7 @@ use super::{
     host_wait::HostWaits,
     page::{self, Pager},
     service::{self, Condition, Services, Streaks},
+    upgrade,
 };
 use crate::{storage::pages, tasks::verdicts::Verdicts};
 
@@ -35,8 +36,20 @@ const ALONE_AFTER_START: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Contact {
     Quorum,
+    /// It leads a quorum that keeps no outbox, so it pages by itself.
+    Leading,
     Awaited,
     Alone,
+}
+
+impl Contact {
+    const fn has_quorum(self) -> bool {
+        matches!(self, Self::Quorum | Self::Leading)
+    }
+
+    const fn pages(self) -> bool {
+        matches!(self, Self::Leading | Self::Alone)
+    }
 }
 
 /// Runs until the future is dropped.
@@ -49,7 +62,8 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         sleep(LOOK_EVERY).await;
         let contact = if !notifier.handle.may_be_behind() && notifier.handle.faulted().is_none() {
             alone_at = Instant::now() + ALONE_AFTER;
-            Contact::Quorum
+            let is_leading = notifier.handle.leads() && !notifier.has_outbox();
+            if is_leading { Contact::Leading } else { Contact::Quorum }
         } else if Instant::now() < alone_at {
             Contact::Awaited
         } else {
@@ -58,8 +72,7 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         // A replica that has stopped on a full disk still hears the agents, and pages by its last state.
         last_state = notifier.handle.machine(Machine::clone).ok().or(last_state);
         let Some(machine) = last_state.clone() else { continue };
-        let verdict =
-            if contact == Contact::Quorum { service::verdict } else { service::verdict_alone };
+        let verdict = if contact.has_quorum() { service::verdict } else { service::verdict_alone };
         let mut all = verdicts.judge(machine, None, verdict).await;
         // The agents have left a coordinator of a replaced incarnation, so its verdicts mean nothing.
         if matches!(hosts.status(), WaitStatus::Retired { .. }) {
@@ -72,12 +85,24 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         let services = Arc::new(services);
         notifier.services.send_replace(Arc::clone(&services));
         notifier.own.enqueue(due(&notifier, &services, contact));
+        ask_to_upgrade(&notifier, contact);
         notifier.own.expire().await;
         let own = notifier.own.read();
         if own != saved {
             saved = own.clone();
             save(&notifier, own).await;
         }
+    }
+}
+
+fn ask_to_upgrade(notifier: &Notifier, contact: Contact) {
+    let Some(in_force) = notifier.handle.in_force() else { return };
+    let (own, now) = (notifier.own.read(), notifier.handle.clock().now());
+    let leads = contact.has_quorum() && notifier.handle.leads();
+    if let Some(event) = upgrade::due(&in_force.charter, &own, leads, now) {
+        let is_open = !event::is_end(&event);
+        // Whoever is woken for an outage must know that no recovery can be decided.
+        notifier.send_directly(event, is_open, |sink, it| sink.wants(it) || sink.has_pages());
     }
 }
 
@@ -108,12 +133,10 @@ fn due(notifier: &Notifier, services: &Services, contact: Contact) -> Vec<Queued
     let Some(in_force) = handle.in_force() else { return Vec::new() };
     let is_listed = in_force.charter.node_ids().any(|listed| listed == id);
     let contact = if contact == Contact::Alone && !is_listed { Contact::Awaited } else { contact };
-    // Under rules version 1, a former leader's outbox is out of date.
-    let is_valid = notifier.outboxes.is_replicated() || handle.leads();
-    let shared = if is_valid { notifier.outboxes.read() } else { Shared::default() };
+    let shared = notifier.outboxes.read();
     let address = handle.client_address(id).map(|address| format!(" at {address}"));
     let name = format!("coordinator {id}{}", address.unwrap_or_default());
-    let sender = (contact != Contact::Quorum).then_some(name.as_str());
+    let sender = (!contact.has_quorum()).then_some(name.as_str());
     let (origin, now, own) = (&in_force.charter.origin, handle.clock().now(), notifier.own.read());
     let sinks = notifier.settings.sinks.iter().filter(|sink| sink.has_pages());
     let sinks: Vec<String> = sinks.map(|sink| sink.name.clone()).collect();
@@ -144,10 +167,10 @@ fn step(
         if pager.service.is_back() {
             return Some(send(pager.closing(mine, ""), false));
         }
-        let next = pager.current(Some(mine)).filter(|_| contact == Contact::Alone);
+        let next = pager.current(Some(mine)).filter(|_| contact.pages());
         return next.filter(|next| next.id != mine.id).map(|next| send(next, true));
     }
-    if contact != Contact::Alone || pager.service.condition == Condition::Up {
+    if !contact.pages() || pager.service.condition == Condition::Up {
         return None;
     }
     // Without a quorum, the replicated outbox does not learn that its page has been resolved here.
@@ -219,6 +242,15 @@ mod tests {
         let up = Scene::new(Condition::Up, 60);
         assert_eq!(boxes.look(&up, Contact::Quorum).unwrap(), event::RECOVERY_CLOSED);
         assert_eq!(boxes.look(&up, Contact::Alone), None);
+    }
+
+    #[test]
+    fn without_a_replicated_outbox_the_leader_pages_and_resolves_its_page_even_as_a_follower() {
+        let (mut boxes, down) = (Boxes::default(), Scene::new(Condition::Down, 0));
+        assert_eq!(boxes.look(&down, Contact::Leading).unwrap(), event::OUTAGE_OPENED);
+        assert_eq!(boxes.look(&down, Contact::Leading), None);
+        let up = Scene::new(Condition::Up, 60);
+        assert_eq!(boxes.look(&up, Contact::Quorum).unwrap(), event::RECOVERY_CLOSED);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use quorate_proto::boot_wait::Wait;
 use super::{
     Notifier,
     source::{self, Health, Inputs, LastReported},
+    upgrade,
 };
 use crate::tasks::presence::Presence;
 
@@ -35,7 +36,7 @@ pub(super) async fn run(notifier: Notifier, members: Members, presence: Presence
     let (mut looks, mut before) = (0_u32, Health::default());
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
-        if !task.notifier.handle.leads() {
+        if !task.notifier.handle.leads() || !task.notifier.has_outbox() {
             (task.looked, task.health, before) = (None, Health::default(), Health::default());
             task.reported.clear();
             continue;
@@ -80,7 +81,8 @@ impl Task {
             now,
         };
         // A page that was sent without a quorum goes on before the other events of its outage.
-        if scene.services.is_empty() && !scene.own.open().is_empty() {
+        if scene.services.is_empty() && scene.own.open().keys().any(|topic| topic != upgrade::TOPIC)
+        {
             return None;
         }
         let (view, from) =

@@ -22,6 +22,7 @@ mod settings;
 mod signature;
 mod sink;
 mod source;
+mod upgrade;
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -117,6 +118,19 @@ impl Notifier {
             until_stop(Box::pin(enqueue::run(self.clone(), members, presence, hosts.clone())));
             until_stop(Box::pin(direct::run(self.clone(), verdicts, hosts)));
         }
+    }
+
+    /// Returns whether the machine keeps an outbox. Under rules version 1 it does not, and only the
+    /// pages of outages and the request to upgrade are sent.
+    pub(crate) fn has_outbox(&self) -> bool {
+        self.handle.in_force().is_some_and(|known| known.charter.is_v2())
+    }
+
+    /// Sends `event` through this coordinator's own outbox, to the sinks that `select` accepts.
+    fn send_directly(&self, event: Event, is_open: bool, select: fn(&Sink, &Event) -> bool) {
+        let sinks = self.settings.sinks.iter().filter(|sink| select(sink, &event));
+        let sinks = sinks.map(|sink| sink.name.clone()).collect();
+        self.own.enqueue(vec![Queued { event, sinks, is_open }]);
     }
 
     /// Returns whether the disk is full, and there is somebody to page. A coordinator could not start again

@@ -1,5 +1,4 @@
-//! The outboxes: the leader's, which is replicated or under rules version 1 in its memory, and this
-//! coordinator's own.
+//! The outboxes: the replicated one, which the leader delivers, and this coordinator's own.
 
 use std::sync::Arc;
 
@@ -19,41 +18,35 @@ pub(crate) const GIVE_UP_AFTER: Span = Span::from_secs(3 * 24 * 3_600);
 #[derive(Clone)]
 pub(crate) struct Outboxes {
     handle: Handle,
-    local: Arc<watch::Sender<Shared<Outbox>>>,
-    /// Whether it is this coordinator's own, which needs no quorum.
-    is_own: bool,
+    /// This coordinator's own outbox, which needs no quorum; `None` for the replicated one.
+    own: Option<Arc<watch::Sender<Shared<Outbox>>>>,
 }
 
 impl Outboxes {
-    /// Returns access to the leader's outbox.
-    pub(super) fn new(handle: Handle) -> Self {
-        Self { handle, local: Arc::default(), is_own: false }
+    /// Returns access to the replicated outbox.
+    pub(super) const fn new(handle: Handle) -> Self {
+        Self { handle, own: None }
     }
 
     /// Creates this coordinator's own outbox.
     pub(super) fn own(handle: Handle, saved: Outbox) -> Self {
-        Self { handle, local: Arc::new(watch::Sender::new(Shared::new(saved))), is_own: true }
-    }
-
-    /// Returns whether the rules in force replicate the outbox.
-    pub(crate) fn is_replicated(&self) -> bool {
-        !self.is_own && self.handle.in_force().is_some_and(|known| known.charter.is_v2())
+        Self { handle, own: Some(Arc::new(watch::Sender::new(Shared::new(saved)))) }
     }
 
     /// Returns whether this coordinator delivers it, as far as it knows.
     pub(super) fn is_served_here(&self) -> bool {
-        self.is_own || self.handle.leads()
+        self.own.is_some() || self.handle.leads()
     }
 
     /// Confirms that this coordinator delivers it. A deposed leader, or one that trails its log, would
     /// send what is already delivered.
     pub(super) async fn confirm(&self) -> bool {
-        self.is_own || (self.handle.current().await.is_ok() && self.handle.leads())
+        self.own.is_some() || (self.handle.current().await.is_ok() && self.handle.leads())
     }
 
     pub(crate) fn read(&self) -> Shared<Outbox> {
-        if !self.is_replicated() {
-            return self.local.borrow().clone();
+        if let Some(own) = &self.own {
+            return own.borrow().clone();
         }
         self.handle.machine(|machine| machine.state().outbox().clone()).unwrap_or_default()
     }
@@ -61,24 +54,22 @@ impl Outboxes {
     /// Changes the outbox, and returns whether that is known to have worked.
     pub(super) async fn change(&self, change: OutboxChange) -> bool {
         let mut result = Ok(());
-        if self.is_replicated() {
-            result = replicate(&self.handle, Notify::Outbox(change)).await;
-        } else {
+        if let Some(own) = &self.own {
             let now = self.handle.clock().now();
-            self.local.send_modify(|outbox| {
+            own.send_modify(|outbox| {
                 result = outbox.apply(change, now).map(drop).map_err(str::to_owned);
             });
+        } else {
+            result = replicate(&self.handle, Notify::Outbox(change)).await;
         }
         result.inspect_err(|why| tracing::warn!(%why, "the outbox was not changed")).is_ok()
     }
 
     /// Adds events to this coordinator's own outbox.
     pub(super) fn enqueue(&self, events: Vec<Queued>) {
-        if events.is_empty() {
-            return;
-        }
+        let Some(own) = self.own.as_ref().filter(|_| !events.is_empty()) else { return };
         let now = self.handle.clock().now();
-        self.local.send_modify(|outbox| {
+        own.send_modify(|outbox| {
             let change = OutboxChange::Enqueue { next: outbox.next(), cursor: 0, events };
             if let Err(why) = outbox.apply(change, now) {
                 tracing::warn!(%why, "the outbox was not changed");
@@ -102,8 +93,7 @@ impl Outboxes {
     }
 }
 
-/// Proposes a change. The caller must have checked that the charter is of version 2: an older
-/// coordinator would stop at the entry.
+/// Proposes a change.
 pub(crate) async fn replicate(handle: &Handle, change: Notify) -> Result<(), String> {
     let written = Box::pin(handle.propose(Submission::internally(Body::Notify(change)))).await;
     let outcome = written.map_err(|error| error.to_string())?.outcome;

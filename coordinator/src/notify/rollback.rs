@@ -3,12 +3,12 @@
 //! The peer may be the leader, and may lie, so the event goes through this coordinator's own outbox.
 
 use quorate_attest::{ladder::Severity, shell};
-use quorate_core::notify::Queued;
 use quorate_proto::pb::v1::Alarm;
 
 use super::{
     Notifier,
     event::{self, Topic},
+    sink::Sink,
 };
 use crate::replica::raft::rollback::RolledBack;
 
@@ -32,9 +32,7 @@ impl Notifier {
             let list = shell::quorate("quorum list");
             let event =
                 event::finish(topic.event((event::ALARM_RAISED, &now), now, &message, list));
-            let sinks = self.settings.sinks.iter().filter(|sink| sink.wants(&event));
-            let sinks = sinks.map(|sink| sink.name.clone()).collect();
-            self.own.enqueue(vec![Queued { event, sinks, is_open: false }]);
+            self.send_directly(event, false, Sink::wants);
         }
         let alarm = Alarm { name: NAME.to_owned(), message, since: Some(now.into()) };
         self.rollbacks.send_modify(|all| all.push(alarm));

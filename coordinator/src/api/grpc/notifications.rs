@@ -44,12 +44,7 @@ impl Notifications for Context {
         let caller = caller(&request)?;
         let pb::DismissDraftRequest { id, request_id } = request.into_inner();
         let dismiss = Notify::Dismiss { draft: parse("id", &id)?, by: caller.key_name() };
-        // Version 1 has no drafts, and its coordinators may not know the command.
-        let applied_index = if self.notifier.outboxes.is_replicated() {
-            self.write(Body::Notify(dismiss), &caller, &request_id).await?.1.index
-        } else {
-            self.handle.applied_index()
-        };
+        let applied_index = self.write(Body::Notify(dismiss), &caller, &request_id).await?.1.index;
         tracing::info!(draft = id, by = %caller, "a draft was dismissed");
         Ok(Response::new(pb::DismissDraftResponse { id, applied_index }))
     }
@@ -75,7 +70,7 @@ impl Notifications for Context {
             notifications: shown.iter().map(|(_, entry)| notification(entry)).collect(),
             next_page_token: last.map(|(at, _)| page.token_of_index(*at)).unwrap_or_default(),
             dropped: outbox.dropped().iter().map(|(sink, it)| (sink.clone(), it.count)).collect(),
-            replicated: self.notifier.outboxes.is_replicated(),
+            replicated: self.notifier.has_outbox(),
             read: Some(read),
         }))
     }

@@ -232,23 +232,32 @@ async fn killing_the_leader_loses_no_notification() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn version_1_notifies_from_memory_and_has_no_drafts() {
+async fn version_1_asks_for_the_upgrade_and_pages_outages_without_an_outbox() {
     let options = Options { rules: Version::V1, ..Options::of(3) };
     let (mut deployment, fake) = (options.build(), FakeSink::start().await);
     configure(&deployment, &webhook("hook", &fake.url("/hook")));
-    deployment.start_coordinators();
-    deployment.certified(1).await;
+    super::start(&mut deployment).await;
     let firing = alert("firing", &json!({"quorate_target": "n2"}), STARTS, "");
     let (status, why) = post(&deployment, 1, &firing).await;
-    assert!(status == 409 && why.contains("charter next --upgrade"), "{status} {why}");
-
-    run(&deployment, "o1", "quorate proposal create restart member:n2 --reason test --confirm");
-    let event = fake.event("quorate.vote.needed").await;
+    assert!(status == 409 && why.contains("quorate upgrade"), "{status} {why}");
     assert!(run(&deployment, "o1", "quorate notify list").contains("rules version 1"));
-    let leader = deployment.leader().await;
-    deployment.kill_coordinators(&[leader]);
-    wait::until_true("the next leader repeats it", WITHIN, || fake.received("/hook").len() > 1)
-        .await;
-    assert_eq!(fake.received("/hook")[1].json["id"], event["id"]);
-    run(&deployment, "o2", command_of(&event));
+
+    let request = fake.event("quorate.alarm.raised").await;
+    assert_eq!(
+        (command_of(&request), &request["subject"]),
+        ("quorate upgrade", &json!("alarm/upgrade"))
+    );
+    assert!(request.to_string().contains("nothing is decided"), "{request}");
+
+    let serves = || super::paste(&deployment, "o1", "quorate status --check").status.success();
+    wait::until_true("the cluster serves", WITHIN, serves).await;
+    for lost in ["n2", "n3"] {
+        deployment.members.get_mut(lost).expect("a member").kill();
+    }
+    let page = fake.event("quorate.outage.opened").await;
+    assert!(page["data"]["details"]["sent-by"].is_null(), "the leader has a quorum: {page}");
+    for lost in ["n2", "n3"] {
+        deployment.start_member(lost);
+    }
+    assert_eq!(fake.event("quorate.recovery.closed").await["subject"], page["subject"]);
 }

@@ -120,8 +120,8 @@ impl Inbox {
         let known = known.map_err(unavailable)?;
         let (ledger, mut drafts) =
             known.ok_or_else(|| unavailable("the log has no charter yet"))?;
-        if !ledger.charter().is_v2() {
-            let why = "drafts need rules version 2; run `quorate charter next --upgrade`";
+        if ledger.charter().is_upgrade_pending() {
+            let why = "no draft could be decided under these rules; run `quorate upgrade`";
             return Err((StatusCode::CONFLICT, why.to_owned()));
         }
         let sorted = post.sort(ledger.charter());
