@@ -162,7 +162,7 @@ impl Agent {
         StreamCheckInsRequest {
             check_in: Some(CheckInRequest { position, progress: None }),
             reading: self.signer.signed(note).to_bytes(),
-            backups: None,
+            ..Default::default()
         }
     }
 

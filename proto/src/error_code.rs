@@ -89,7 +89,7 @@ error_codes! {
     BudgetExhausted = "BUDGET_EXHAUSTED", ResourceExhausted, RateLimited, Later,
         ["key", "limit", "period", "next_allowed"],
         "The budget for actions of this kind is used up.",
-        "Wait until `next_allowed`, amend the charter's budget, or under version 2 run `quorate override sign --rule budget`.";
+        "Wait until `next_allowed`, amend the charter's budget, or run `quorate override sign --rule budget`.";
     CallerLimited = "CALLER_LIMITED", ResourceExhausted, RateLimited, Later, ["limit"],
         "The caller exceeded this coordinator's rate limit, or has too many open streams or proposals.",
         "Send fewer requests; the rate limit is in the coordinator's configuration. An open proposal ends with `quorate proposal withdraw`.";
@@ -143,6 +143,9 @@ error_codes! {
     NoClientCertificate = "NO_CLIENT_CERTIFICATE", Unauthenticated, NotAuthorised, Never, [],
         "The method needs a TLS client certificate and none was presented.",
         "Connect with a certificate from `quorate init`, `join accept` or `tls issue`.";
+    NoExecutor = "NO_EXECUTOR", FailedPrecondition, Precondition, Never, ["kind", "hosts"],
+        "Every executor of the proposal has reported that it has no adapter for this kind, so the proposal was not opened.",
+        "Configure an adapter for the kind in `agent.toml` on those hosts, and restart their agents. `[adapter.exec]` runs a program of your own.";
     NoQuorum = "NO_QUORUM", Unavailable, NoQuorum, Soon, ["have", "need"],
         "Too few coordinators can reach each other to decide anything.",
         "Start the missing coordinators, or see `quorate recover --help`; `--stale` reads without a quorum.";

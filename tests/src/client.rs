@@ -17,7 +17,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::action::plan::plan;
 use quorate_platform::key_file;
 use quorate_platform::tls::TlsMaterial;
-use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};
+use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Route, Transport};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     self as pb, Consistency, DecisionRef, DecisionState, ProposalState, View,
@@ -27,6 +27,22 @@ use crate::wait;
 
 /// How long one call may take: an election, and a coordinator that starts again.
 const CALL_WITHIN: Duration = Duration::from_secs(20);
+
+/// Sends one check-in to coordinator `id`, on a stream of its own.
+///
+/// # Errors
+/// The coordinator refuses it, or does not answer.
+pub async fn check_in(
+    client: &Client,
+    id: u64,
+    request: pb::StreamCheckInsRequest,
+) -> Result<(), CallError> {
+    let open = |channel, request: tonic::Request<pb::StreamCheckInsRequest>| async move {
+        let requests = futures::stream::iter([request.into_inner()]);
+        pb::readings_client::ReadingsClient::new(channel).stream_check_ins(requests).await
+    };
+    client.call(Route::Only(id), "", request, open).await.map(drop)
+}
 
 /// An identity that calls and signs.
 #[derive(Clone)]

@@ -16,7 +16,7 @@ use quorate_proto::client::{Client, Route};
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{
     Decision, DecisionState, GetCertificateRequest, GetProposalRequest, GetStatusRequest,
-    GetStatusResponse, Head, ListDecisionsRequest, ListPositionsRequest, ListProposalsRequest,
+    GetStatusResponse, Head, ListDecisionsRequest, ListProposalsRequest, ListReadingsRequest,
     Proposal,
 };
 use serde_json::json;
@@ -172,14 +172,13 @@ impl Scenario<'_> {
         members.iter().try_for_each(|name| self.cluster.start_agent(name))?;
         // Idle agents repeat their member's height to every coordinator, so this survives a leader change.
         self.until("the agents to report their members' heights", async || {
-            let request =
-                ListPositionsRequest { cluster: CLUSTER.to_owned(), ..Default::default() };
+            let request = ListReadingsRequest { cluster: CLUSTER.to_owned() };
             let notes = self
                 .client
-                .list_positions(Route::Leader, request)
+                .list_readings(Route::Leader, request)
                 .await
                 .map_err(|why| chain(&why))?
-                .notes;
+                .positions;
             require(notes.len() == members.len(), notes.len())
         })
         .await?;

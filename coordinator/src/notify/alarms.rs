@@ -48,7 +48,7 @@ fn current_note(
     let mut note = presence.readings.of(line)?.0.statement;
     let is_current = note.source == Source::Running
         && note.is_fresh(now)
-        && presence.liveness(line.key.name(), true).0 == AgentState::Live
+        && presence.liveness(line.key.name()).0 == AgentState::Live
         && ledger.tombstone(cluster, member).is_none()
         && !ledger.is_removed(cluster, member, now);
     // A banned or isolated member sees no progress, whatever the others do.

@@ -38,7 +38,6 @@ pub(crate) async fn verify(
                 return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
             }
             of_caller(caller, &proposal.proposer)?;
-            verify::proposal_reason(handle, &proposal)?;
             Body::Open(proposal)
         }
         Body::Vote(vote) => Body::Vote(verify::verified_text(handle, verifiers, vote).await?),
@@ -98,15 +97,12 @@ pub(crate) async fn verify(
     })
 }
 
-/// Refuses what only a leader proposes, and everything while an older coordinator may be present.
+/// Refuses what only a leader proposes.
 fn check_notify(
     handle: &Handle,
     caller: Option<&KeyName>,
     change: Notify,
 ) -> Result<Notify, Status> {
-    if !verify::in_force(handle)?.charter.is_v2() {
-        return Err(Status::failed_precondition("drafts need rules version 2"));
-    }
     if let Notify::Dismiss { by, .. } = &change {
         of_caller(caller, by)?;
         authority::check_operator(handle, caller).map_err(|refused| *refused)?;

@@ -179,20 +179,11 @@ fn belongs<S: EpochStatement>(statement: &S, charter: &Charter) -> Result<(), Bo
     }
 }
 
-/// Keeps a long reason out of the Raft log under version 1, where a replica may be unable to read it.
+/// Refuses a reason that is too long for a leaf under this charter.
 fn reason_fits(statement: &impl Statement, charter: &Charter) -> Result<(), Box<Problem>> {
     statement.reason().map_or(Ok(()), |reason| charter.check_reason(reason)).map_err(|error| {
         Box::new(Problem::new(ErrorCode::Malformed, error.to_string()).with("field", "reason"))
     })
-}
-
-/// Refuses a proposal whose reason is too long for the version in force.
-pub(crate) fn proposal_reason(handle: &Handle, proposal: &Proposal) -> Result<(), Status> {
-    if proposal.reason.as_str().len() <= Sentence::BYTES_MAX {
-        return Ok(());
-    }
-    let charter = &in_force(handle)?.charter;
-    belongs(proposal, charter).map_err(|no| unless_behind(handle, *no).into())
 }
 
 /// Returns the error for a statement of another log, distinguishing drills and demos.

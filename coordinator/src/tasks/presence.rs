@@ -5,7 +5,12 @@
 //! it; from then on it also outlives a restart of all coordinators. Without a quorum, positions are saved to
 //! a local file instead.
 
-use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
 
 use quorate_attest::{
     agent_statement::Observe,
@@ -15,6 +20,7 @@ use quorate_attest::{
     position::Position,
     preflight::Preflight,
     proposal::Proposal,
+    remediation::Kind,
     signed::Signed,
 };
 use quorate_core::{Body, Machine};
@@ -54,6 +60,8 @@ struct CheckIn {
     position: Option<(Signed<Position>, Instant)>,
     /// A decision number, and the agent's description of its work on it.
     progress: Option<(u64, String)>,
+    /// The kinds that the agent can execute, if it has said so on a stream that is still open.
+    kinds: Option<BTreeSet<Kind>>,
 }
 
 impl CheckIn {
@@ -180,11 +188,11 @@ impl Presence {
     ) {
         let (at, respite) = (Instant::now(), Duration::ZERO);
         self.memory.send_modify(|memory| {
-            let first = CheckIn { at, time, respite, position: None, progress: None };
+            let first = CheckIn { at, time, respite, position: None, progress: None, kinds: None };
             let last = memory.agents.entry(agent).or_insert(first);
             let position = position.map(|position| (position, at)).or(last.position.take());
             let progress = progress.or(last.progress.take());
-            *last = CheckIn { at, time, respite, position, progress };
+            *last = CheckIn { at, time, respite, position, progress, kinds: last.kinds.take() };
         });
     }
 
@@ -199,17 +207,28 @@ impl Presence {
         });
     }
 
-    /// Returns an agent's liveness and the time of its last check-in. `must_check_in` says that the
-    /// charter admits no agent of a version without check-ins.
-    pub(crate) fn liveness(
-        &self,
-        agent: &KeyName,
-        must_check_in: bool,
-    ) -> (AgentState, Option<LogTime>) {
+    /// Records the kinds that `agent` can execute, or that they are unknown.
+    pub(crate) fn set_kinds(&self, agent: &KeyName, kinds: Option<BTreeSet<Kind>>) {
+        self.memory.send_modify(|memory| {
+            if let Some(last) = memory.agents.get_mut(agent) {
+                last.kinds = kinds;
+            }
+        });
+    }
+
+    /// Returns whether `agent` is live and has said that it cannot execute `kind`.
+    pub(crate) fn cannot_execute(&self, agent: &KeyName, kind: Kind) -> bool {
+        let memory = self.memory.borrow();
+        let live = memory.agents.get(agent).filter(|last| last.is_live());
+        live.and_then(|last| last.kinds.as_ref()).is_some_and(|kinds| !kinds.contains(&kind))
+    }
+
+    /// Returns an agent's liveness and the time of its last check-in.
+    pub(crate) fn liveness(&self, agent: &KeyName) -> (AgentState, Option<LogTime>) {
         match self.memory.borrow().agents.get(agent) {
             Some(last) if last.is_live() => (AgentState::Live, Some(last.time)),
             Some(last) => (AgentState::Silent, Some(last.time)),
-            None if must_check_in && self.started.elapsed() >= pace::extend(SILENT_AFTER) => {
+            None if self.started.elapsed() >= pace::extend(SILENT_AFTER) => {
                 (AgentState::Silent, None)
             }
             None => (AgentState::Unspecified, None),
@@ -219,7 +238,7 @@ impl Presence {
     /// Returns whether an agent's newest observation describes the present. An agent sends every change,
     /// so that of a live one does at any age.
     pub(crate) fn is_current(&self, charter: &Charter, newest: &Observe, now: LogTime) -> bool {
-        match self.liveness(&newest.agent, charter.is_v2()) {
+        match self.liveness(&newest.agent) {
             (state, Some(_)) => state == AgentState::Live,
             (_, None) => now.since(newest.observed) <= charter.freshness(&newest.cluster),
         }
@@ -304,7 +323,7 @@ mod tests {
     /// changes. `told` has the pauses that it is given, each with its time.
     async fn changes(told: &[(u128, Duration)]) -> Vec<u128> {
         let (at, time, respite) = (Instant::now(), LogTime::MIN, Duration::ZERO);
-        let mut last = CheckIn { at, time, respite, position: None, progress: None };
+        let mut last = CheckIn { at, time, respite, position: None, progress: None, kinds: None };
         let (mut was_live, mut changes) = (true, Vec::new());
         for _ in 0..40 {
             let now = at.elapsed().as_millis();

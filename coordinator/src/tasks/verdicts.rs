@@ -240,7 +240,7 @@ impl Sources<'_> {
     /// the member answers, which lags without a quorum.
     fn add_agent(&self, one: &mut MemberReport, line: &AgentLine, up_until: Option<LogTime>) {
         let agent = line.key.name();
-        let (state, heard) = self.presence.liveness(agent, self.ledger.charter().is_v2());
+        let (state, heard) = self.presence.liveness(agent);
         one.has_agent = (state != AgentState::Unspecified).then_some(state == AgentState::Live);
         let (signed, role_since) = self.presence.readings.of(line).unzip();
         (one.note, one.role_since) = (signed.map(|signed| signed.statement), role_since);

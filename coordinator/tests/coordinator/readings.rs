@@ -15,7 +15,7 @@ use quorate_attest::{
 use quorate_coordinator::storage::readings;
 use quorate_platform::identity::Role;
 use quorate_proto::{
-    client::{CheckIns, Client, Route},
+    client::{CallError, CheckIns, Client, Route},
     pb::v1 as pb,
 };
 
@@ -43,11 +43,24 @@ fn ago(seconds: u64) -> LogTime {
     now().saturating_sub(Span::from_secs(seconds))
 }
 
+/// Sends one check-in to coordinator `id`, on a stream of its own.
+async fn check_in(
+    client: &Client,
+    id: u64,
+    request: pb::StreamCheckInsRequest,
+) -> Result<(), CallError> {
+    let open = |channel, request: tonic::Request<pb::StreamCheckInsRequest>| async move {
+        let requests = futures::stream::iter([request.into_inner()]);
+        pb::readings_client::ReadingsClient::new(channel).stream_check_ins(requests).await
+    };
+    client.call(Route::Only(id), "", request, open).await.map(drop)
+}
+
 /// Checks in with coordinator 1.
 async fn send(site: &Deployment, member: &str, note: ReadingNote) {
     let reading = site.agents[member].signed(note).to_bytes();
-    let request = pb::CheckInWithReadingRequest { reading, ..Default::default() };
-    site.client(Role::Agent, member).check_in_with_reading(Route::Only(1), request).await.unwrap();
+    let request = pb::StreamCheckInsRequest { reading, ..Default::default() };
+    check_in(&site.client(Role::Agent, member), 1, request).await.unwrap();
 }
 
 /// Checks in as an agent that signs no readings.
@@ -57,7 +70,8 @@ async fn send_position(site: &Deployment, member: &str, observed: LogTime, posit
     let position =
         signer.signed(Position { origin, cluster: cluster(), agent, observed, position });
     let request = pb::CheckInRequest { position: position.to_bytes(), progress: None };
-    site.client(Role::Agent, member).check_in(Route::Only(1), request).await.unwrap();
+    let request = pb::StreamCheckInsRequest { check_in: Some(request), ..Default::default() };
+    check_in(&site.client(Role::Agent, member), 1, request).await.unwrap();
 }
 
 fn reader(site: &Deployment) -> Client {

@@ -17,6 +17,7 @@ use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingNote;
 use quorate_attest::reading::data::DataNote;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::UNSTARTED_FACT;
 use quorate_attest::text::Statement as _;
@@ -108,6 +109,12 @@ impl Link {
         self.check_ins.update(|next| next.backups.replace(status) != next.backups);
     }
 
+    /// Sets the kinds that this agent can execute, which the check-ins carry.
+    pub(crate) fn set_kinds(&self, kinds: impl Iterator<Item = Kind>) {
+        let kinds = pb::ExecutableKinds { kinds: kinds.map(|kind| kind.to_string()).collect() };
+        self.check_ins.update(|next| next.executes.replace(kinds) != next.executes);
+    }
+
     /// Sets the signed notes that the check-ins carry; a missing one is empty. News is sent at once.
     pub(crate) fn set_notes(&self, (position, reading): (Vec<u8>, Vec<u8>), is_news: bool) {
         self.check_ins.update(|next| {
@@ -188,28 +195,6 @@ async fn gather<T: 'static>(
         }
     }
     answers
-}
-
-/// Asks one coordinator for its readings, or a released one for its positions.
-async fn list_readings(
-    client: Client,
-    id: u64,
-    cluster: String,
-) -> Result<pb::ListReadingsResponse, CallError> {
-    let request = pb::ListReadingsRequest { cluster: cluster.clone() };
-    match client.list_readings(Route::Only(id), request).await {
-        Err(error) if is_unknown_method(&error) => {
-            let consistency = pb::Consistency::Stale.into();
-            let request = pb::ListPositionsRequest { cluster, consistency };
-            let positions = client.list_positions(Route::Only(id), request).await?.notes;
-            Ok(pb::ListReadingsResponse { positions, ..Default::default() })
-        }
-        answer => answer,
-    }
-}
-
-const fn is_unknown_method(error: &CallError) -> bool {
-    matches!(error, CallError::NotServed { .. })
 }
 
 impl fmt::Debug for Link {
@@ -505,7 +490,9 @@ impl Quorum for Link {
     ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
         let mut calls = JoinSet::new();
         for id in self.coordinators() {
-            calls.spawn(list_readings(self.quick.clone(), id, cluster.to_string()));
+            let client = self.quick.clone();
+            let request = pb::ListReadingsRequest { cluster: cluster.to_string() };
+            calls.spawn(async move { client.list_readings(Route::Only(id), request).await });
         }
         let majority = calls.len() / 2 + 1;
         let patience = |answered: usize| if answered < majority { QUICK * 2 } else { STRAGGLERS };

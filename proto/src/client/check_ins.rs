@@ -25,9 +25,6 @@ const BUSY_EVERY: Duration = Duration::from_secs(1);
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// The time for which an answer describes the cluster.
 const ANSWER_LASTS: Duration = Duration::from_secs(5);
-/// The time after which a coordinator that did not know the stream is asked again, since it may be upgraded.
-const UPGRADE_LOOK: Duration = Duration::from_secs(30);
-
 /// The channel for each coordinator's answers and failures, with its id.
 type Answers = mpsc::Sender<(u64, Result<CheckInResponse, CallError>)>;
 
@@ -35,7 +32,6 @@ type Answers = mpsc::Sender<(u64, Result<CheckInResponse, CallError>)>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Word {
     Quiet,
-    /// Also the word of a released coordinator, which cannot tell.
     Busy,
     /// The coordinator knows of nothing, but may be behind.
     Unsure,
@@ -78,10 +74,7 @@ impl CheckIns {
     pub async fn run(self, id: u64, answers: Answers) {
         loop {
             let begun = Instant::now();
-            let mut ended = Box::pin(self.stream(id, &answers)).await;
-            if matches!(ended, Err(CallError::NotServed { .. })) {
-                ended = Box::pin(self.call(id, &answers)).await;
-            }
+            let ended = Box::pin(self.stream(id, &answers)).await;
             self.heard.send_modify(|heard| _ = heard.remove(&id));
             if let Err(error) = ended {
                 let _unread = answers.send((id, Err(error))).await;
@@ -138,24 +131,6 @@ impl CheckIns {
             }
             sent = Instant::now();
         }
-    }
-
-    /// Calls a released coordinator once a second, until it may have been upgraded.
-    async fn call(&self, id: u64, answers: &Answers) -> Result<(), CallError> {
-        let since = Instant::now();
-        while since.elapsed() < UPGRADE_LOOK {
-            let begun = Instant::now();
-            self.hear(id, Word::Busy);
-            let request = self.next.borrow().check_in.clone().unwrap_or_default();
-            match self.client.check_in(Route::Only(id), request).await {
-                Ok(answer) => drop(answers.send((id, Ok(answer))).await),
-                // The first release knows no check-ins at all.
-                Err(CallError::NotServed { .. }) => {}
-                Err(error) => return Err(error),
-            }
-            sleep_until(begun + BUSY_EVERY).await;
-        }
-        Ok(())
     }
 }
 

@@ -33,14 +33,10 @@ macro_rules! routed {
 
 routed! {
     ExecutorsClient:
-    check_in(CheckInRequest) -> CheckInResponse:
-        "Reports that the calling agent is live, and returns the preflights that it should run.";
     submit_preflight(SubmitPreflightRequest) -> SubmitPreflightResponse:
         "Submits a signed preflight.";
     run_preflight(RunPreflightRequest) -> RunPreflightResponse:
         "Asks a proposal's executors for a dry run, and returns the results so far.";
-    list_positions(ListPositionsRequest) -> ListPositionsResponse:
-        "Lists the last known position of each member of a cluster.";
     inspect(InspectRequest) -> InspectResponse:
         "Returns the inspections of a coordinator's host and of its agents' hosts.";
     submit_inspection(SubmitInspectionRequest) -> SubmitInspectionResponse:
@@ -49,8 +45,6 @@ routed! {
 
 routed! {
     ReadingsClient:
-    check_in_with_reading(CheckInWithReadingRequest) -> CheckInWithReadingResponse:
-        "Checks in with the calling agent's reading of its member.";
     list_readings(ListReadingsRequest) -> ListReadingsResponse:
         "Lists the last known reading of each member of a cluster.";
     list_cluster_readings(ListClusterReadingsRequest) -> ListClusterReadingsResponse:
@@ -58,8 +52,8 @@ routed! {
 }
 
 impl Client {
-    /// Returns the agents' unverified memories of a cluster's data; none from a coordinator of an
-    /// older version. `own` is the calling agent's note, or empty.
+    /// Returns the agents' unverified memories of a cluster's data. `own` is the calling agent's
+    /// note, or empty.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -72,17 +66,14 @@ impl Client {
         let request = pb::ExchangeMarksRequest { cluster: cluster.to_owned(), reading: own };
         let send =
             sender!(MarksClient.exchange_marks(ExchangeMarksRequest) -> ExchangeMarksResponse);
-        let answer: pb::ExchangeMarksResponse = match self.call(route, "", request, send).await {
-            Err(CallError::NotServed { .. }) => return Ok(Vec::new()),
-            answer => answer?,
-        };
+        let answer: pb::ExchangeMarksResponse = self.call(route, "", request, send).await?;
         Ok(answer.readings.iter().filter_map(|note| Signed::parse(note).ok()).collect())
     }
 
     /// Returns the readings of all clusters.
     ///
     /// # Errors
-    /// See [`CallError`]. A coordinator of an older version does not serve them.
+    /// See [`CallError`].
     pub async fn cluster_readings(&self) -> Result<Vec<pb::ClusterReading>, CallError> {
         let page_size = i32::MAX;
         let mut request = pb::ListClusterReadingsRequest { page_size, ..Default::default() };

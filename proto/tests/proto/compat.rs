@@ -1,7 +1,8 @@
 //! No field number, name or type ever changes: what stands in `wire.txt` stays.
 //!
 //! `UPDATE_WIRE=1 cargo test -p quorate-proto --test proto compat` adds what is new and never removes or
-//! changes a line. It stands in for `buf breaking`, and a reviewer can read it.
+//! changes a line. It stands in for `buf breaking`, and a reviewer can read it. To delete a method
+//! or a message, remove its lines by hand and add its name to `RESERVED`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -13,6 +14,25 @@ use prost_types::{
     ServiceDescriptorProto,
 };
 use quorate_proto::pb::FILE_DESCRIPTOR_SET;
+
+/// Deleted methods and messages. Protobuf cannot reserve their names, so this list does.
+const RESERVED: [&str; 7] = [
+    "quorate.v1.Executors/CheckIn",
+    "quorate.v1.Executors/ListPositions",
+    "quorate.v1.Readings/CheckInWithReading",
+    "quorate.v1.CheckInWithReadingRequest",
+    "quorate.v1.CheckInWithReadingResponse",
+    "quorate.v1.ListPositionsRequest",
+    "quorate.v1.ListPositionsResponse",
+];
+
+#[test]
+fn a_deleted_name_is_never_used_again() {
+    for line in wire(&FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).unwrap()) {
+        let name = line.split(' ').nth(1).unwrap();
+        assert!(!RESERVED.contains(&name), "an old program would misread {line}");
+    }
+}
 
 #[test]
 fn nothing_that_was_on_the_wire_changes() {

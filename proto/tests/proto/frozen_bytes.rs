@@ -265,6 +265,7 @@ fn streamed_check_ins_keep_their_bytes() {
     let request = pb::StreamCheckInsRequest {
         check_in: Some(pb::CheckInRequest { position: b"position".to_vec(), progress: None }),
         reading: b"reading".to_vec(),
+        executes: None,
         backups: Some(pb::BackupStatus {
             every: Some(Duration { seconds: 3_600, nanos: 0 }),
             last_verified: Some(AT),

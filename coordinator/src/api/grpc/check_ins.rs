@@ -4,11 +4,15 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt as _};
 use metrics::counter;
+use quorate_attest::{
+    position::Position, preflight::printable, reading::ReadingNote, signed::Signed,
+};
 use quorate_platform::identity::Identity;
 use quorate_proto::{
     error_code::ErrorCode,
-    pb::v1::{CheckInWithReadingRequest, StreamCheckInsRequest, StreamCheckInsResponse},
+    pb::v1::{BackupStatus, StreamCheckInsRequest, StreamCheckInsResponse},
     problem::Problem,
+    wkt::Timestamp,
 };
 use tokio::{
     sync::watch,
@@ -16,9 +20,10 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 
-use super::{Context, executors::AGE_MAX};
+use super::{Context, executors::AGE_MAX, explain::DETAIL_BYTES_MAX, own_text};
 use crate::{
-    replica::{error::malformed, verify},
+    notify,
+    replica::{authority, error::malformed, verify},
     tasks::activity::STREAMS_MAX,
 };
 
@@ -27,6 +32,10 @@ const METHOD: &str = "/quorate.v1.Readings/StreamCheckIns";
 const PAUSE: Duration = Duration::from_millis(100);
 /// A stream ends after this time without a check-in.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
+/// The most bytes of a backup's problem.
+const PROBLEM_BYTES_MAX: usize = 600;
+/// The last second of the year 9999, after which a time has no JSON form.
+const SECONDS_MAX: i64 = 253_402_300_799;
 
 pub(super) type Answers = BoxStream<'static, Result<StreamCheckInsResponse, Status>>;
 
@@ -47,7 +56,7 @@ pub(super) async fn open(
 ) -> Result<Answers, Status> {
     let first = requests.message().await?;
     let first = first.ok_or_else(|| malformed("check_in", "the stream ended without one"))?;
-    context.take_reading(&caller, whole(first)).await?;
+    take(&context, &caller, first).await?;
     let (name, in_force) = (caller.key_name(), verify::in_force(&context.handle)?);
     let line = in_force.charter.agent(&name);
     let line =
@@ -80,7 +89,7 @@ impl CheckInStream {
             sleep_until(self.heard + PAUSE).await;
         }
         self.heard = Instant::now();
-        self.context.take_reading(&self.caller, whole(request)).await?;
+        take(&self.context, &self.caller, request).await?;
         // Each is as much work as a call, so the traffic of a fleet stays visible.
         counter!("quorate_calls_total", "method" => METHOD, "code" => "200").increment(1);
         self.answer().map(Some)
@@ -97,15 +106,62 @@ impl CheckInStream {
 }
 
 impl Drop for CheckInStream {
-    /// A running agent opens another stream at once, so its next check-in is due now.
+    /// A running agent opens another stream at once, so its next check-in is due now. One that
+    /// has stopped may return with other adapters.
     fn drop(&mut self) {
-        self.context.presence.set_quiet(&self.caller.key_name(), false);
+        let agent = self.caller.key_name();
+        self.context.presence.set_quiet(&agent, false);
+        self.context.presence.set_kinds(&agent, None);
     }
 }
 
-fn whole(request: StreamCheckInsRequest) -> CheckInWithReadingRequest {
-    let StreamCheckInsRequest { check_in, reading, backups } = request;
-    CheckInWithReadingRequest { check_in, reading, backups }
+/// Verifies and records one check-in.
+async fn take(
+    context: &Context,
+    caller: &Identity,
+    request: StreamCheckInsRequest,
+) -> Result<(), Status> {
+    let StreamCheckInsRequest { check_in, reading, backups, executes } = request;
+    let (Context { handle, verifiers, presence, .. }, agent) = (context, caller.key_name());
+    let (check_in, mut note, mut position) = (check_in.unwrap_or_default(), None, None);
+    if !reading.is_empty() && !presence.readings.holds(&agent, &reading) {
+        let signed: Signed<ReadingNote> = verify::verified(handle, verifiers, &reading).await?;
+        own_text(caller, &signed.statement.agent)?;
+        note = Some(signed);
+    }
+    authority::check_caller(handle, &agent, None).map_err(|refused| *refused)?;
+    let held = presence.position(&agent).map(|held| held.to_bytes());
+    if !check_in.position.is_empty() && held.as_ref() != Some(&check_in.position) {
+        let signed: Signed<Position> =
+            verify::verified(handle, verifiers, &check_in.position).await?;
+        own_text(caller, &signed.statement.agent)?;
+        position = Some(signed);
+    }
+    if let Some(note) = note {
+        let horizon = context.now().saturating_add(verify::in_force(handle)?.charter.skew);
+        presence.readings.record(note, horizon);
+    }
+    presence.readings.record_backups(&agent, backups.map(bounded));
+    let progress = check_in.progress.map(|it| (it.number, printable(&it.detail, DETAIL_BYTES_MAX)));
+    presence.check_in(agent.clone(), context.now(), position, progress);
+    let kinds = executes.map(|it| it.kinds.iter().filter_map(|kind| kind.parse().ok()).collect());
+    presence.set_kinds(&agent, kinds);
+    Ok(())
+}
+
+/// Makes an agent's report safe to show. A time that is out of range becomes unknown: refusing the
+/// check-in would make a live agent look silent.
+fn bounded(status: BackupStatus) -> BackupStatus {
+    let fits = |seconds, nanos| {
+        (0..=SECONDS_MAX).contains(&seconds) && (0..1_000_000_000).contains(&nanos)
+    };
+    let time = |time: Option<Timestamp>| time.filter(|it| fits(it.seconds, it.nanos));
+    BackupStatus {
+        every: status.every.filter(|it| fits(it.seconds, it.nanos)),
+        last_verified: time(status.last_verified),
+        problem: notify::clip(&status.problem, PROBLEM_BYTES_MAX),
+        problem_since: time(status.problem_since),
+    }
 }
 
 fn too_many(caller: &Identity) -> Status {

@@ -30,7 +30,7 @@ impl Context {
             let reset = shell::quorate("charter reset-time")
                 .option("--key", "KEY1")
                 .option("--key", "KEY2");
-            let reset = if charter.is_v2() { reset } else { reset.flag("--upgrade") };
+            let reset = if charter.is_upgrade_pending() { reset.flag("--upgrade") } else { reset };
             messages.push(format!(
                 "the log's time is {} ahead of the clock of coordinator {own}, and nothing is \
                  certified until then; if that clock is right, run `{reset}` with the key files of a \

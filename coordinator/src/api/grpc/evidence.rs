@@ -71,8 +71,7 @@ impl Evidence for Context {
         let executors = self.ban_executors(&in_force.charter, &ban).await?;
         let proposal = ban.proposal(&in_force.charter, proposer, executors, self.now())?;
         let open = self.open_ban(&ban, &proposal.proposer)?;
-        // Only evidence that a proposal names is stored. Under rules version 1, an agent's proposal
-        // may be merged into an open one with other evidence.
+        // Only evidence that a proposal names is stored.
         let is_named = open.is_some()
             || matches!(
                 self.consider(Body::Open(proposal.clone())).await?,
@@ -150,7 +149,7 @@ impl Context {
         let choose = |since: LogTime| {
             let action = (Kind::BanPeer, &ban.target, &[][..]);
             let chosen = default_executors((charter, &ban.cluster), action, |line| {
-                let (state, heard) = self.presence.liveness(line.key.name(), charter.is_v2());
+                let (state, heard) = self.presence.liveness(line.key.name());
                 let runs = state != AgentState::Silent && heard.is_none_or(|at| at >= since);
                 (runs && !tombstoned.contains(&line.member)).then_some(())
             });

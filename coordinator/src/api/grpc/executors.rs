@@ -1,4 +1,4 @@
-//! The `Executors` service: check-ins, positions and preflights.
+//! The `Executors` service: preflights and inspections, and what the agents' check-ins add to other answers.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,23 +6,19 @@ use quorate_attest::{
     agent_statement::Observe,
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
-    position::Position,
-    preflight::{self, AcceptedLoss, Preflight, Purpose, printable},
+    preflight::{self, AcceptedLoss, Preflight, Purpose},
     proposal::Proposal,
-    reading::ReadingNote,
     signed::Signed,
     text::Statement as _,
 };
 use quorate_core::{Body, Health, Machine, Observers, health};
-use quorate_platform::identity::Identity;
 use quorate_proto::pb::v1::{
-    self as pb, CheckInRequest, CheckInResponse, ListPositionsRequest, ListPositionsResponse,
-    MemberState, RunPreflightRequest, RunPreflightResponse, SubmitPreflightRequest,
-    SubmitPreflightResponse, executors_server::Executors,
+    self as pb, CheckInResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
+    SubmitPreflightRequest, SubmitPreflightResponse, executors_server::Executors,
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, explain::DETAIL_BYTES_MAX, own_text, parse, proposals::read_text};
+use super::{Context, caller, own_text, proposals::read_text};
 use crate::replica::{authority, verify};
 
 /// A coordinator that has been cut off for longer hands out no preflights of open proposals.
@@ -31,15 +27,6 @@ pub(super) const AGE_MAX: Duration = Duration::from_secs(5);
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Executors for Context {
-    async fn check_in(
-        &self,
-        request: Request<CheckInRequest>,
-    ) -> Result<Response<CheckInResponse>, Status> {
-        let caller = caller(&request)?;
-        self.take_check_in(&caller, request.into_inner(), None, None).await?;
-        self.tasks_of(&caller.key_name()).map(Response::new)
-    }
-
     async fn submit_preflight(
         &self,
         request: Request<SubmitPreflightRequest>,
@@ -52,7 +39,7 @@ impl Executors for Context {
             Purpose::DryRun => self.presence.finish_dry_run(signed),
             Purpose::Opened => {
                 let body = Body::Preflight(signed);
-                // Under version 1 it is refused here: an older leader could not even read it.
+                // One that the machine would refuse costs no Raft entry.
                 self.consider(body.clone()).await?;
                 self.write(body, &caller, "").await?;
             }
@@ -68,13 +55,11 @@ impl Executors for Context {
         let proposal = read_text(&request.get_ref().proposal)?;
         own_text(&caller, &proposal.proposer)?;
         authority::check_operator(&self.handle, Some(&proposal.proposer)).map_err(|no| *no)?;
-        verify::proposal_reason(&self.handle, &proposal)?;
-        let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
         let results = self.presence.dry_run(&proposal);
         self.activity.rouse(Some(&proposal.cluster));
         let accepted = AcceptedLoss::of(&proposal);
         let run = |agent: &KeyName| {
-            let (state, heard) = self.presence.liveness(agent, is_v2);
+            let (state, heard) = self.presence.liveness(agent);
             pb::DryRun {
                 agent: agent.to_string(),
                 agent_state: state.into(),
@@ -117,23 +102,6 @@ impl Executors for Context {
         self.inspections.record(agent, request.into_inner(), self.now());
         Ok(Response::new(pb::SubmitInspectionResponse {}))
     }
-
-    async fn list_positions(
-        &self,
-        request: Request<ListPositionsRequest>,
-    ) -> Result<Response<ListPositionsResponse>, Status> {
-        let request = request.into_inner();
-        let cluster: ClusterId = parse("cluster", &request.cluster)?;
-        let read = self.read(request.consistency).await?;
-        let in_force = verify::in_force(&self.handle)?;
-        let notes = self.machine(|machine| {
-            let agents = in_force.charter.agents(&cluster);
-            let known =
-                agents.filter_map(|line| self.presence.last_position(machine, line.key.name()));
-            known.map(|signed| signed.to_bytes()).collect()
-        })?;
-        Ok(Response::new(ListPositionsResponse { notes, read: Some(read) }))
-    }
 }
 
 /// Returns the open proposals that lack a passing preflight of `agent`.
@@ -154,36 +122,6 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
 }
 
 impl Context {
-    /// Records a check-in. `reading` is verified and the caller's own.
-    pub(super) async fn take_check_in(
-        &self,
-        caller: &Identity,
-        request: CheckInRequest,
-        reading: Option<Signed<ReadingNote>>,
-        backups: Option<pb::BackupStatus>,
-    ) -> Result<(), Status> {
-        let agent = caller.key_name();
-        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
-        let held = self.presence.position(&agent).map(|held| held.to_bytes());
-        let mut position = None;
-        if !request.position.is_empty() && held.as_ref() != Some(&request.position) {
-            let signed: Signed<Position> =
-                verify::verified(&self.handle, &self.verifiers, &request.position).await?;
-            own_text(caller, &signed.statement.agent)?;
-            position = Some(signed);
-        }
-        let progress = request
-            .progress
-            .map(|progress| (progress.number, printable(&progress.detail, DETAIL_BYTES_MAX)));
-        if let Some(reading) = reading {
-            let horizon = self.now().saturating_add(verify::in_force(&self.handle)?.charter.skew);
-            self.presence.readings.record(reading, horizon);
-        }
-        self.presence.readings.record_backups(&agent, backups);
-        self.presence.check_in(agent, self.now(), position, progress);
-        Ok(())
-    }
-
     /// Returns what this coordinator asks of `agent`.
     pub(super) fn tasks_of(&self, agent: &KeyName) -> Result<CheckInResponse, Status> {
         let task = |proposal: &Proposal, dry_run| pb::PreflightTask {
@@ -215,17 +153,15 @@ impl Context {
         })
     }
 
-    /// Counts the members that are up by the newest observations of live agents; `None` under
-    /// version 1. The replicated facts cannot tell: they go stale while no proposal is open.
-    pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<Option<u32>, Status> {
+    /// Counts the members that are up by the newest observations of live agents. The replicated
+    /// facts cannot tell: they go stale while no proposal is open.
+    pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<u32, Status> {
         let wanted = cluster.clone();
         let held = self.signer.observations(move |newest| newest.cluster == wanted).await;
         self.machine(|machine| {
-            let charter = machine.state().ledger()?.charter();
-            if !charter.is_v2() {
-                return None;
-            }
-            let mut members: Vec<pb::MemberStatus> = charter
+            let Some(ledger) = machine.state().ledger() else { return 0 };
+            let mut members: Vec<pb::MemberStatus> = ledger
+                .charter()
                 .quorum_members(cluster)
                 .map(|line| pb::MemberStatus {
                     member: line.member.to_string(),
@@ -234,7 +170,7 @@ impl Context {
                 .collect();
             self.add_members(machine, &held, cluster, &mut members);
             let up = members.iter().filter(|member| member.health() == MemberState::Up);
-            u32::try_from(up.count()).ok()
+            u32::try_from(up.count()).unwrap_or(u32::MAX)
         })
     }
 
@@ -247,7 +183,6 @@ impl Context {
     ) {
         let Some(ledger) = machine.state().ledger() else { return };
         let (charter, now) = (ledger.charter(), self.now());
-        let liveness = |line: &AgentLine| self.presence.liveness(line.key.name(), charter.is_v2());
         let voices: Vec<&AgentLine> = charter
             .agents(cluster)
             .filter(|line| ledger.tombstone(cluster, &line.member).is_none())
@@ -280,7 +215,7 @@ impl Context {
                 Health::Unknown => MemberState::Unspecified,
             });
             let Some(own) = own else { continue };
-            let (state, heard) = liveness(own);
+            let (state, heard) = self.presence.liveness(own.key.name());
             status.set_agent_state(state);
             status.agent_heard = heard.map(Into::into);
             let sent = self.presence.last_position(machine, own.key.name());

@@ -202,8 +202,7 @@ impl Context {
             None => {
                 let history = &placed.history;
                 let is_over = history.voided || history.abandoned || history.continued_by.is_some();
-                let is_v2 = self.handle.in_force().is_some_and(|it| it.charter.is_v2());
-                if is_over || self.presence.liveness(agent, is_v2).0 != AgentState::Silent {
+                if is_over || self.presence.liveness(agent).0 != AgentState::Silent {
                     return progress;
                 }
                 let silent = "the agent is silent: start it, or see `quorate action current`";

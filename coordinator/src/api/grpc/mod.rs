@@ -351,24 +351,22 @@ impl Context {
         if let (Some(want), Some(have)) = (&expect.cluster, &cluster) {
             compare("cluster", Some(want.clone()), have.to_string())?;
         }
-        let current = match (&cluster, expect.answering) {
+        let answering = match (&cluster, expect.answering) {
             (Some(cluster), Some(_)) => self.answering(cluster).await?,
-            _ => None,
+            _ => 0,
         };
-        let now = self.handle.clock().now();
         let found = self.machine(move |machine| {
             let ledger = machine.state().ledger()?;
             let token = cluster.as_ref().and_then(|cluster| {
                 let number = ledger.history().cluster(cluster)?.number?;
                 Some(ledger.token_in(cluster, number).to_string())
             });
-            let answering = cluster.map(|cluster| show::answering(machine, &cluster, now).0);
-            Some((ledger.charter().epoch.get(), token.unwrap_or_default(), answering.unwrap_or(0)))
+            Some((ledger.charter().epoch.get(), token.unwrap_or_default()))
         });
-        let Some((epoch, token, answering)) = found? else { return Ok(()) };
+        let Some((epoch, token)) = found? else { return Ok(()) };
         compare("epoch", expect.epoch, epoch)?;
         compare("token", expect.token, token)?;
-        compare("answering", expect.answering, current.unwrap_or(answering))
+        compare("answering", expect.answering, answering)
     }
 
     /// Returns the epoch in force, or 0. A page token that counts agents is valid in one epoch only.

@@ -1,8 +1,8 @@
 //! The `Proposals` service: open, get, list, watch and veto.
 
 use quorate_attest::{
-    id::ProposalId, proposal::Proposal, remediation::Kind, signed::Signed, text::Statement as _,
-    vote::Veto,
+    id::ProposalId, ladder::Rung, proposal::Proposal, remediation::Kind, signed::Signed,
+    text::Statement as _, vote::Veto,
 };
 use quorate_core::{Body, Machine, Novelty, Outcome};
 use quorate_platform::blocking;
@@ -51,7 +51,6 @@ impl Proposals for Context {
         {
             return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
         }
-        verify::proposal_reason(&self.handle, &proposal)?;
         // An abandon and a start pass the quota. The member may have crashed on the same full disk.
         let is_start =
             self.handle.in_force().is_some_and(|it| it.charter.starts_crashed(&proposal));
@@ -60,6 +59,11 @@ impl Proposals for Context {
         }
         self.expect(request.expect, Some(proposal.cluster.clone())).await?;
         let body = Body::Open(proposal.clone());
+        if let Some(problem) = self.lacks_executor(&proposal) {
+            // A refusal by the rules goes first: no adapter would lift it.
+            self.consider(body).await?;
+            return Err(problem.into());
+        }
         let (outcome, applied_index) = if request.validate_only {
             (self.consider(body).await?, 0)
         } else {
@@ -75,7 +79,7 @@ impl Proposals for Context {
         let answering = self.answering(&asked.cluster).await?;
         let (shown, assessment) = self.machine(move |machine| {
             let mut assessment = show::assessment(machine, &asked, &standing, now);
-            assessment.answering = answering.unwrap_or(assessment.answering);
+            assessment.answering = answering;
             let shown = match machine.state().open().get(&id) {
                 Some(open) => Some(show::open_proposal(machine, open, now, true)),
                 None if validate_only => Some(show::proposal_text(&asked, true)),
@@ -196,6 +200,31 @@ impl Proposals for Context {
         let proposal = self.proposal(&id, true).await?;
         let applied_index = written.index;
         Ok(Response::new(VetoProposalResponse { proposal, held: true, applied_index }))
+    }
+}
+
+impl Context {
+    /// Returns the refusal of a proposal whose executors have all said that they cannot execute it.
+    /// This is no rule of the machine: the agents' lists are neither signed nor replicated.
+    fn lacks_executor(&self, proposal: &Proposal) -> Option<Problem> {
+        let Proposal { kind, executor, proposer, .. } = proposal;
+        let in_force = self.handle.in_force()?;
+        // Only the executor's decline moves automation on to a playbook's next step, or to a person.
+        let is_automatic_step =
+            in_force.charter.agent(proposer).is_some() && matches!(Rung::of(proposal), Ok(Some(_)));
+        let unable = |agent| {
+            let line = in_force.charter.agent(agent)?;
+            self.presence.cannot_execute(agent, *kind).then(|| line.member.as_str())
+        };
+        let hosts = executor.iter().map(unable).collect::<Option<Vec<_>>>()?.join(", ");
+        if hosts.is_empty() || is_automatic_step {
+            return None;
+        }
+        let what = format!(
+            "no host can execute {kind}: there is no adapter for it on {hosts}; configure one in \
+             agent.toml there and restart the agent, or name another host with --executor"
+        );
+        Some(Problem::new(ErrorCode::NoExecutor, what).with("kind", kind).with("hosts", hosts))
     }
 }
 

@@ -1,40 +1,24 @@
 //! The `Readings` service: check-ins with a reading, and the last known readings. It needs no quorum.
 
 use futures::stream::BoxStream;
-use quorate_attest::{id::ClusterId, log_time::LogTime, reading::ReadingNote, signed::Signed};
+use quorate_attest::{id::ClusterId, log_time::LogTime};
 use quorate_core::Machine;
-use quorate_platform::{blocking, identity::Identity};
+use quorate_platform::blocking;
 use quorate_proto::{
     page::Page,
     pb::v1::{self as pb, readings_server::Readings},
-    wkt::{Duration, Timestamp},
 };
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Context, caller, check_ins, own_text, parse, parse_optional,
+    Context, caller, check_ins, parse, parse_optional,
     size_limit::{self, Room},
 };
-use crate::{api::readings, notify, replica::verify};
-
-/// The most bytes of a backup's problem.
-const PROBLEM_BYTES_MAX: usize = 600;
-/// The last second of the year 9999, after which a time has no JSON form.
-const SECONDS_MAX: i64 = 253_402_300_799;
+use crate::{api::readings, replica::verify};
 
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Readings for Context {
-    async fn check_in_with_reading(
-        &self,
-        request: Request<pb::CheckInWithReadingRequest>,
-    ) -> Result<Response<pb::CheckInWithReadingResponse>, Status> {
-        let caller = caller(&request)?;
-        self.take_reading(&caller, request.into_inner()).await?;
-        let check_in = Some(self.tasks_of(&caller.key_name())?);
-        Ok(Response::new(pb::CheckInWithReadingResponse { check_in }))
-    }
-
     type StreamCheckInsStream = BoxStream<'static, Result<pb::StreamCheckInsResponse, Status>>;
 
     async fn stream_check_ins(
@@ -87,23 +71,6 @@ impl Readings for Context {
 }
 
 impl Context {
-    /// Verifies and records a check-in with its reading.
-    pub(super) async fn take_reading(
-        &self,
-        caller: &Identity,
-        request: pb::CheckInWithReadingRequest,
-    ) -> Result<(), Status> {
-        let pb::CheckInWithReadingRequest { check_in, reading, backups } = request;
-        let (held, mut new) = (&self.presence.readings, None);
-        if !reading.is_empty() && !held.holds(&caller.key_name(), &reading) {
-            let signed: Signed<ReadingNote> =
-                verify::verified(&self.handle, &self.verifiers, &reading).await?;
-            own_text(caller, &signed.statement.agent)?;
-            new = Some(signed);
-        }
-        self.take_check_in(caller, check_in.unwrap_or_default(), new, backups.map(bounded)).await
-    }
-
     /// Describes the readings of every cluster, or of the one that is named.
     pub(crate) async fn cluster_readings(
         &self,
@@ -145,20 +112,5 @@ impl Context {
             command: it.command(&in_force.charter, cluster),
         });
         Ok(listed.collect())
-    }
-}
-
-/// Makes an agent's report safe to show. A time that is out of range becomes unknown: refusing the
-/// check-in would make a live agent look silent.
-fn bounded(status: pb::BackupStatus) -> pb::BackupStatus {
-    let fits = |seconds, nanos| {
-        (0..=SECONDS_MAX).contains(&seconds) && (0..1_000_000_000).contains(&nanos)
-    };
-    let time = |time: Option<Timestamp>| time.filter(|it| fits(it.seconds, it.nanos));
-    pb::BackupStatus {
-        every: status.every.filter(|it: &Duration| fits(it.seconds, it.nanos)),
-        last_verified: time(status.last_verified),
-        problem: notify::clip(&status.problem, PROBLEM_BYTES_MAX),
-        problem_since: time(status.problem_since),
     }
 }

@@ -123,11 +123,6 @@ pub(crate) fn fit_commands(
             Some(Some(command)) if matches!(reason, Rejection::BudgetExhausted { .. }) => {
                 shown.command = command;
             }
-            Some(None) if is_override => {
-                shown.command.clear();
-                shown.message += "; under a charter of version 1 an override must precede the first \
-                                  vote: open the proposal again, or amend to `rule * version 2`";
-            }
             // A dry run: the proposal that is opened later has another id.
             None if is_override => {
                 shown.command.clear();

@@ -256,7 +256,8 @@ impl Context {
         }
         alarms.extend(self.clock_alarms()?);
         // A charter of a later version is refused if it exceeds a limit.
-        if let Some(in_force) = self.handle.in_force().filter(|known| !known.charter.is_v2()) {
+        if let Some(in_force) = self.handle.in_force().filter(|it| it.charter.is_upgrade_pending())
+        {
             let excesses = in_force.charter.excesses();
             alarms.extend(excesses.iter().map(|it| alarm("charter-limit", it.to_string())));
         }

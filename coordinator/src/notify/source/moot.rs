@@ -50,7 +50,7 @@ pub(super) fn is_moot(
 /// Returns whether a needed executor is silent. An operator may propose before any agent has started.
 fn is_lost(scene: &Inputs, ledger: &Ledger, proposal: &Proposal, agent: &KeyName) -> bool {
     let charter = ledger.charter();
-    let (state, heard) = scene.presence.liveness(agent, charter.is_v2());
+    let (state, heard) = scene.presence.liveness(agent);
     state == AgentState::Silent
         && (heard.is_some() || charter.agent(&proposal.proposer).is_some())
         && !charter.can_spare(proposal, agent)

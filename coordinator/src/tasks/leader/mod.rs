@@ -291,8 +291,8 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     let open = machine.state().open().values();
     // Closing checks pass only on fresh facts.
     let mut incidents = ledger.history().incidents();
-    let may_close = ledger.charter().is_v2()
-        && incidents.any(|(of, _, incident)| *of == observe.cluster && !incident.is_over(stamp));
+    let may_close =
+        incidents.any(|(of, _, incident)| *of == observe.cluster && !incident.is_over(stamp));
     let is_watched = open.map(|open| open.proposal()).any(|open| open.cluster == observe.cluster)
         || may_close
         || machine.awaits_claim(&observe.cluster);

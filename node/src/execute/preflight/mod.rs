@@ -20,6 +20,7 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -115,6 +116,7 @@ impl Preflighter {
     pub async fn run(self, stop: CancellationToken) {
         let (publish, notes) = watch::channel(Notes::default());
         let Poller { adapters, readings, data_dir, .. } = &self.poller;
+        self.link.set_kinds(Kind::ALL.iter().copied().filter(|kind| adapters.of(*kind).is_ok()));
         let requested = Box::pin(requests::read_for_proposals(adapters, readings, data_dir));
         let polled = Box::pin(self.poller.run(publish));
         let all = async { tokio::join!(polled, requested, self.check_in(notes)) };

@@ -121,3 +121,37 @@ fn a_step_without_an_executor_is_named_at_start_and_by_doctor() {
         report.contains(no_adapter) && report.contains(no_limit)
     });
 }
+
+#[test]
+fn a_proposal_that_no_host_can_execute_is_refused_when_it_opens() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut options = vec!["--network", "example.org/steps", "--cluster", "cache"];
+    options.extend(["--members", "n1,n2,n3", "--probe", "command:///bin/true"]);
+    let deployment = Deployment::start(&binary::quorate(), dir.path(), &options);
+    let table = "[adapter.exec]\ncommand = [\"/bin/true\"]\nkinds = [\"halt\"]\n";
+    append(&deployment.agent_config("n3"), table);
+    let halt = |executors: &[&str], mode: &str| {
+        let mut line =
+            vec!["proposal", "create", "halt", "cluster:cache", "--reason", "test", mode];
+        line.extend(executors.iter().flat_map(|member| ["--executor", member]));
+        deployment.quorate(&line)
+    };
+    let is_refused = |executors: &[&str]| {
+        manual::transcript(&halt(executors, "--dry-run")).contains("no host can execute")
+    };
+    assert!(!is_refused(&["n1", "n2"]), "no agent has reported yet");
+
+    let [n1, _n2, _n3] = ["n1", "n2", "n3"].map(|member| deployment.run(&[], "agent", member));
+    wait_until("n1 and n2 have reported", WITHIN, || is_refused(&["n1", "n2"]));
+    let refused = halt(&["n1", "n2"], "--confirm");
+    assert_eq!(refused.status.code(), Some(7), "{refused:?}");
+    let words = ["no host can execute halt", "on n1, n2", "agent.toml", "--executor"];
+    manual::assert_has(&manual::transcript(&refused), &words);
+    let listed = manual::transcript(&deployment.quorate(&["proposal", "list"]));
+    assert!(!listed.contains("halt"), "{listed}");
+
+    let opened = halt(&["n1", "n3"], "--confirm");
+    assert!(opened.status.success(), "one executor can: {opened:?}");
+    drop(n1);
+    wait_until("n1 may return with an adapter", WITHIN, || !is_refused(&["n1", "n2"]));
+}

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, Reading, ReadingNote};
-use quorate_proto::client::Route;
-use quorate_proto::pb::v1::CheckInWithReadingRequest;
-use quorate_tests::client::now;
+use quorate_proto::pb::v1::StreamCheckInsRequest;
+use quorate_tests::client::{check_in, now};
 use quorate_tests::deployment::{Deployment, Options};
 use quorate_tests::manual::assert_has;
 use quorate_tests::wait;
@@ -47,9 +46,9 @@ impl FakeAgents {
                         let mut note = ReadingNote::new(names.clone(), now(), own);
                         note.reading.alarms = alarms;
                         let reading = agent.signer().signed(note.bounded()).to_bytes();
-                        let request = CheckInWithReadingRequest { reading, ..Default::default() };
+                        let request = StreamCheckInsRequest { reading, ..Default::default() };
                         // A coordinator may be down.
-                        drop(agent.client.check_in_with_reading(Route::Only(id), request).await);
+                        drop(check_in(&agent.client, id, request).await);
                     }
                 });
             }

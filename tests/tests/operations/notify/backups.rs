@@ -1,9 +1,8 @@
 //! Failing backups and a member that does not participate, as a scripted agent reports them.
 
 use quorate_attest::reading::{Reading, ReadingNote, Role};
-use quorate_proto::client::Route;
-use quorate_proto::pb::v1::{BackupStatus, CheckInWithReadingRequest};
-use quorate_tests::client::now;
+use quorate_proto::pb::v1::{BackupStatus, StreamCheckInsRequest};
+use quorate_tests::client::{self, now};
 use quorate_tests::deployment::{Deployment, Options};
 use serde_json::json;
 
@@ -19,13 +18,13 @@ async fn check_in(deployment: &Deployment, problem: &str) {
     let origin = deployment.charter.statement.origin.clone();
     let note =
         ReadingNote::new((origin, deployment.cluster.clone(), agent.name.clone()), now(), reading);
-    let request = CheckInWithReadingRequest {
-        check_in: None,
+    let request = StreamCheckInsRequest {
         reading: agent.signer().signed(note).to_bytes(),
         backups: Some(BackupStatus { problem: problem.to_owned(), ..Default::default() }),
+        ..Default::default()
     };
     for id in deployment.coordinators.keys() {
-        agent.client.check_in_with_reading(Route::Only(*id), request.clone()).await.expect("taken");
+        client::check_in(&agent.client, *id, request.clone()).await.expect("taken");
     }
 }
 

@@ -123,14 +123,11 @@ pub(crate) fn check_in(RequestInputs { agent, open, .. }: &RequestInputs<'_>) ->
         position: 7,
     };
     let position = agent.signer().signed(position).to_bytes();
-    pb::CheckInRequest { position, ..Default::default() }.encode_to_vec()
-}
-
-pub(crate) fn reading(RequestInputs { agent, open, .. }: &RequestInputs<'_>) -> Vec<u8> {
+    let check_in = Some(pb::CheckInRequest { position, ..Default::default() });
     let names = (open.origin.clone(), open.cluster.clone(), agent.name.clone());
     let note = ReadingNote::new(names, now(), Reading::at(Some(7)));
     let reading = agent.signer().signed(note).to_bytes();
-    pb::CheckInWithReadingRequest { reading, ..Default::default() }.encode_to_vec()
+    pb::StreamCheckInsRequest { check_in, reading, ..Default::default() }.encode_to_vec()
 }
 
 pub(crate) fn inspection(_: &RequestInputs<'_>) -> Vec<u8> {

@@ -1,9 +1,10 @@
 //! Readings that are forged, foreign or no readings, and reports on backups that cannot be shown.
 
+use futures::stream;
 use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_proto::pb::v1::readings_client::ReadingsClient;
 use quorate_proto::pb::v1::{
-    BackupStatus, CheckInWithReadingRequest, ListClusterReadingsRequest, ListReadingsRequest,
+    BackupStatus, ListClusterReadingsRequest, ListReadingsRequest, StreamCheckInsRequest,
 };
 use quorate_proto::wkt::{Duration, Timestamp};
 use quorate_tests::client::now;
@@ -37,9 +38,10 @@ async fn a_reading_is_taken_only_from_its_own_agent_and_log() {
         ("a reading of another log", "n1", signed("n1", &|it| it.origin.salt = [1; 16]), origin),
     ];
     for (what, by, reading, expected) in rows {
-        let request = CheckInWithReadingRequest { reading, ..Default::default() };
-        let call =
-            async { ReadingsClient::new(site.agent(by)).check_in_with_reading(request).await };
+        let request = StreamCheckInsRequest { reading, ..Default::default() };
+        let call = async {
+            ReadingsClient::new(site.agent(by)).stream_check_ins(stream::iter([request])).await
+        };
         site.refuses(what, Delta::Untouched, expected, call).await;
     }
     let request = ListReadingsRequest { cluster: site.deployment.cluster.to_string() };
@@ -77,8 +79,11 @@ async fn a_report_on_backups_is_bounded_and_made_inert() {
         problem: format!("\u{1b}[31m\n{}", "ä".repeat(10_000)),
         problem_since: Some(Timestamp { seconds: 1, nanos: -1 }),
     });
-    let request = CheckInWithReadingRequest { backups, ..Default::default() };
-    ReadingsClient::new(site.agent("n1")).check_in_with_reading(request).await.expect("taken");
+    let request = StreamCheckInsRequest { backups, ..Default::default() };
+    ReadingsClient::new(site.agent("n1"))
+        .stream_check_ins(stream::iter([request]))
+        .await
+        .expect("taken");
     let mut client = ReadingsClient::new(site.operator(0));
     let listed = client.list_cluster_readings(ListClusterReadingsRequest::default()).await;
     let listed = listed.expect("a list").into_inner();
