@@ -73,7 +73,7 @@ impl Cost {
         };
         let measuring = preflights.iter().filter(|it| loss(it).is_some());
         let worst = measuring.max_by_key(|it| loss(it).map(|loss| loss.known));
-        // An older agent states no extent, and another executor's does not bound its loss.
+        // A preflight may state no extent, and another executor's does not bound its loss.
         let open = preflights.iter().filter(|it| loss(it).is_some_and(|loss| loss.has_unknown));
         let extent = open.map(|it| extent_of(it).unwrap_or(Extent::Unbounded)).reduce(Extent::or);
         // A rejoin has a cost only if its agent has found data that the cluster lacks.

@@ -244,7 +244,7 @@ impl ServerInputs<'_> {
             handle: replica.handle.clone(),
             feed: Feed::start(replica.handle.clone(), &signer, place, stop.clone()),
             signer,
-            catalog: Catalog::resume(replica.handle.clone(), &config.data_dir, stop.clone()),
+            catalog: Catalog::start(replica.handle.clone(), &config.data_dir, stop.clone()),
             verifiers,
             watches: Watches::new(config.limits.caller_watches),
             store: StoreWatch::start(replica.quota.clone(), stop.clone())
@@ -272,7 +272,7 @@ impl ServerInputs<'_> {
         let notifier = context.notifier.clone();
         notifier.start(sources, stop);
         let handle = replica.handle.clone();
-        let plan = serve::Plan {
+        let plan = serve::ListenerPlan {
             config,
             environment,
             tls: &files.tls,

@@ -55,12 +55,13 @@ impl Replica {
         let mut store = open(config, environment, files)?;
         let own = rollback::own_record(&mut store).await;
         let own = own.map_err(|error| StartError::Raft(error.to_string()))?;
-        let desk = EnvelopeContext::new(
+        let envelopes = EnvelopeContext::new(
             files.charter.statement.origin.clone(),
             config.id,
             environment.clock.clone(),
         );
-        let peers = Peers::new(desk, &config.peers, files.tls.client_config()?, &environment.dial);
+        let peers =
+            Peers::new(envelopes, &config.peers, files.tls.client_config()?, &environment.dial);
         let network = Network::new(peers.clone(), config.raft.patience(), store.leaves.watch());
         let raft_config = raft::config(files.identity.network().as_str(), &config.raft)
             .map_err(|error| StartError::Raft(error.to_string()))?;

@@ -87,7 +87,7 @@ pub(super) fn public_server() -> Server {
 }
 
 /// The listeners to start.
-pub(crate) struct Plan<'a> {
+pub(crate) struct ListenerPlan<'a> {
     pub(crate) config: &'a Config,
     pub(crate) environment: &'a Environment,
     pub(crate) tls: &'a TlsMaterial,
@@ -133,7 +133,7 @@ impl ListenerGroup {
     }
 }
 
-impl Plan<'_> {
+impl ListenerPlan<'_> {
     /// Binds every listener and serves them.
     pub(crate) async fn listen(self) -> Result<Addresses, StartError> {
         if let Some(not_after) = grpc::tls_not_after(&self.config.tls.certificate) {

@@ -136,7 +136,7 @@ async fn offer(peer: u64, peers: &Peers, news: Outbox) -> Result<OfferResponse, 
         peers.exchange(peer).map_err(|error| Status::unavailable(error.to_string()))?;
     let bytes = |notes: Vec<Vec<u8>>| notes.into_iter().map(Bytes::from).collect();
     let request = OfferRequest {
-        envelope: Some(peers.desk().envelope(peer)),
+        envelope: Some(peers.envelopes().envelope(peer)),
         heads: news.head.into_iter().map(Bytes::from).collect(),
         refusals: bytes(news.refusals),
         vetoes: bytes(news.vetoes),
@@ -159,7 +159,7 @@ fn trailing_size(signer: &SignerHandle) -> Option<u64> {
 /// void cannot be verified without them.
 async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
     let Ok(mut client) = peers.exchange(peer) else { return };
-    let newest = FetchRequest { envelope: Some(peers.desk().envelope(peer)), size: 0 };
+    let newest = FetchRequest { envelope: Some(peers.envelopes().envelope(peer)), size: 0 };
     let Ok(Ok(answer)) = timeout(pace::extend(ANSWER_WITHIN), client.fetch(newest)).await else {
         return;
     };
@@ -197,8 +197,8 @@ impl exchange_server::Exchange for ExchangeServer {
     ) -> Result<Response<OfferResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let offer = request.into_inner();
-        let desk = self.handle.peers().desk();
-        desk.check_envelope(peer, offer.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        let envelopes = self.handle.peers().envelopes();
+        envelopes.check_envelope(peer, offer.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
         for note in offer.heads.iter().take(ITEMS_MAX) {
             let head = CosignedHead::parse(note);
             let head = head.map_err(|refused| Status::invalid_argument(refused.to_string()))?;
@@ -230,8 +230,8 @@ impl exchange_server::Exchange for ExchangeServer {
     ) -> Result<Response<FetchResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let fetch = request.into_inner();
-        let desk = self.handle.peers().desk();
-        desk.check_envelope(peer, fetch.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        let envelopes = self.handle.peers().envelopes();
+        envelopes.check_envelope(peer, fetch.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
         let head = self.signer.head_at(fetch.size).await;
         let refusals = self.signer.refusals();
         let refusals = bounded(refusals.iter().map(Signed::to_bytes));
@@ -251,8 +251,9 @@ impl exchange_server::Exchange for ExchangeServer {
         if !self.handle.may_be_behind() {
             self.handle.authorize_peer(peer)?;
         }
-        let desk = self.handle.peers().desk();
-        desk.check_envelope(peer, request.get_ref().envelope.as_ref())
+        let envelopes = self.handle.peers().envelopes();
+        envelopes
+            .check_envelope(peer, request.get_ref().envelope.as_ref())
             .map_err(|no| refuse(peer, &no))?;
         let head = self.signer.newest_of(peer).await;
         let (acknowledged_index, voted_term) = self.handle.acknowledged_by(peer);

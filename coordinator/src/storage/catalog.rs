@@ -87,25 +87,16 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// Follows the leaves of `handle` until `stop`.
-    pub fn start(handle: Handle, stop: CancellationToken) -> Self {
-        Self::spawn(handle, None, stop)
-    }
-
-    /// Like [`Self::start`], but continues from the index in `data_dir` and keeps that current.
-    pub(crate) fn resume(handle: Handle, data_dir: &Path, stop: CancellationToken) -> Self {
-        Self::spawn(handle, Some(IndexFile::open(data_dir)), stop)
-    }
-
-    fn spawn(handle: Handle, mut file: Option<IndexFile<Index>>, stop: CancellationToken) -> Self {
+    /// Follows the leaves of `handle` until `stop`. It continues from the index in `data_dir`, and
+    /// keeps that current.
+    pub(crate) fn start(handle: Handle, data_dir: &Path, stop: CancellationToken) -> Self {
+        let mut file = IndexFile::<Index>::open(data_dir);
         let (tell, index) = watch::channel(Index::default());
         quorate_platform::task::spawn(async move {
             let mut sizes = handle.leaves().watch();
             loop {
-                if let Some(file) = &mut file {
-                    file.resume(&handle, &tell);
-                    file.save(&handle, &tell).await;
-                }
+                file.resume(&handle, &tell);
+                file.save(&handle, &tell).await;
                 if follow(&handle, &tell).await {
                     continue;
                 }

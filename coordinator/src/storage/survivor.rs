@@ -44,7 +44,7 @@ impl Unreadable {
 
 /// The contents of a survivor's store.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct StoreSurvey {
     /// The largest head that certifies stored leaves, and the charter in force there.
     pub certified: Option<(CosignedHead, Charter)>,
     /// The first leaves after that head, with their indexes.
@@ -76,9 +76,9 @@ impl Survivor {
     }
 
     /// Validates the leaves, and compares them with the cached heads and the untrusted `heads`.
-    pub fn survey(&self, heads: &[CosignedHead]) -> Survey {
+    pub fn survey(&self, heads: &[CosignedHead]) -> StoreSurvey {
         let heads: Vec<&CosignedHead> = self.cached.iter().chain(heads).collect();
-        let mut survey = Survey::default();
+        let mut survey = StoreSurvey::default();
         let (mut assembler, mut history) = (Assembler::default(), None);
         let read =
             self.store.each_entry(|entry| match append(&mut assembler, &mut history, entry) {
@@ -124,7 +124,7 @@ impl Survivor {
     }
 }
 
-impl Survey {
+impl StoreSurvey {
     /// Records `leaf`, the newest of `history`.
     fn note(&mut self, leaf: Leaf, history: &History, heads: &[&CosignedHead]) {
         self.stored = history.size().get();

@@ -48,7 +48,7 @@ impl Busy {
 }
 
 #[derive(Debug, Default)]
-struct Memory {
+struct ActivityState {
     busy: Busy,
     /// When each cluster was last roused; `None` stands for all.
     roused: BTreeMap<Option<ClusterId>, Instant>,
@@ -58,7 +58,7 @@ struct Memory {
 /// The source of each cluster's state. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Activity {
-    memory: Arc<watch::Sender<Memory>>,
+    memory: Arc<watch::Sender<ActivityState>>,
     asked: Arc<Notify>,
 }
 
@@ -90,7 +90,7 @@ impl Activity {
         cluster: &ClusterId,
     ) -> Option<watch::Receiver<bool>> {
         let mut subscribed = None;
-        self.memory.send_modify(|Memory { busy, agents, .. }| {
+        self.memory.send_modify(|ActivityState { busy, agents, .. }| {
             let new = || (cluster.clone(), watch::Sender::new(busy.has(cluster)));
             let known = agents.entry(agent.clone()).or_insert_with(new);
             if known.0 != *cluster {
@@ -137,7 +137,7 @@ impl Activity {
 
     /// Tells the agents that `clusters` and the roused ones are busy, and no others.
     fn publish(&self, mut clusters: BTreeSet<ClusterId>) {
-        self.memory.send_modify(|Memory { busy, roused, agents }| {
+        self.memory.send_modify(|ActivityState { busy, roused, agents }| {
             roused.retain(|_, at| at.elapsed() < ROUSED_FOR);
             clusters.extend(roused.keys().flatten().cloned());
             let new = Busy { is_everywhere: roused.contains_key(&None), clusters };

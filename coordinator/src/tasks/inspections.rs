@@ -20,7 +20,7 @@ const ASK_FOR: Duration = Duration::from_secs(3);
 const RESPONSE_BYTES: usize = 1 << 20;
 
 #[derive(Default)]
-struct Memory {
+struct HeldInspections {
     /// The time of the newest request, and the oldest arrival that every caller accepts.
     wanted: Option<(Instant, Instant)>,
     agents: BTreeMap<KeyName, (Instant, AgentInspection)>,
@@ -29,7 +29,7 @@ struct Memory {
 /// The agents' newest inspections, and the means to inspect this host. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Inspections {
-    memory: Arc<watch::Sender<Memory>>,
+    memory: Arc<watch::Sender<HeldInspections>>,
     own: Arc<dyn Fn() -> Inspection + Send + Sync>,
 }
 

@@ -87,7 +87,7 @@ struct DryRun {
 }
 
 #[derive(Debug, Default)]
-struct Memory {
+struct PresenceState {
     agents: BTreeMap<KeyName, CheckIn>,
     dry_runs: BTreeMap<ProposalId, DryRun>,
 }
@@ -95,7 +95,7 @@ struct Memory {
 /// The check-ins and dry runs. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Presence {
-    memory: Arc<watch::Sender<Memory>>,
+    memory: Arc<watch::Sender<PresenceState>>,
     started: Instant,
     pub(crate) readings: HeldReadings,
 }
@@ -271,7 +271,7 @@ impl Presence {
     pub(crate) fn dry_run(&self, proposal: &Proposal) -> BTreeMap<KeyName, Signed<Preflight>> {
         let (id, requested) = (proposal.id(), Instant::now());
         let mut results = BTreeMap::new();
-        self.memory.send_modify(|Memory { dry_runs, .. }| {
+        self.memory.send_modify(|PresenceState { dry_runs, .. }| {
             let new = || DryRun { proposal: proposal.clone(), requested, results: BTreeMap::new() };
             let run = dry_runs.entry(id).or_insert_with(new);
             run.requested = requested;

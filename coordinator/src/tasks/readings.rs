@@ -114,7 +114,7 @@ pub(crate) enum Backups {
 }
 
 #[derive(Debug, Default)]
-struct Memory {
+struct ReadingsByAgent {
     readings: BTreeMap<KeyName, HeldReading>,
     /// With the arrival of the last report, or else of the first check-in.
     backups: BTreeMap<KeyName, (Backups, Instant)>,
@@ -129,7 +129,7 @@ struct Memory {
 /// The readings and the reports on backups. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct HeldReadings {
-    memory: Arc<watch::Sender<Memory>>,
+    memory: Arc<watch::Sender<ReadingsByAgent>>,
     data_dir: Arc<Path>,
 }
 
@@ -148,7 +148,8 @@ impl HeldReadings {
         });
         marks.retain(|signed| signed.verified_member(charter).is_some());
         let marks = marks.into_iter().map(|it| (it.statement.agent.clone(), it)).collect();
-        let memory = Memory { readings: held.collect(), marks, ..Memory::default() };
+        let memory =
+            ReadingsByAgent { readings: held.collect(), marks, ..ReadingsByAgent::default() };
         Self { memory: Arc::new(watch::Sender::new(memory)), data_dir: data_dir.into() }
     }
 
@@ -281,7 +282,7 @@ impl HeldReadings {
             return;
         }
         let (mut all, in_force) = (Vec::new(), handle.in_force());
-        self.memory.send_modify(|Memory { readings, marks, .. }| {
+        self.memory.send_modify(|ReadingsByAgent { readings, marks, .. }| {
             let is_listed = |agent: &KeyName| {
                 in_force.as_ref().is_none_or(|known| known.signers.has_name(agent.as_str()))
             };

@@ -179,7 +179,7 @@ mod tests {
 
     use super::*;
 
-    fn desk(own: u64, salt: u8) -> EnvelopeContext {
+    fn envelopes(own: u64, salt: u8) -> EnvelopeContext {
         let hex = format!("{salt:02x}").repeat(16);
         EnvelopeContext::new(
             format!("quorate.test/net/1-{hex}").parse().unwrap(),
@@ -190,30 +190,33 @@ mod tests {
 
     fn message() -> Message {
         let read = ReadLogId::from_log_id(LogId::new_term_index(3, 7));
-        desk(1, 0xaa).seal(2, &read)
+        envelopes(1, 0xaa).seal(2, &read)
     }
 
     #[test]
     fn an_envelope_with_the_right_sender_and_recipient_opens() {
-        let read: ReadLogId = desk(2, 0xaa).open(1, &message()).unwrap();
+        let read: ReadLogId = envelopes(2, 0xaa).open(1, &message()).unwrap();
         assert_eq!(read.index(), 7);
     }
 
     #[test]
     fn an_envelope_with_a_wrong_header_is_refused_before_its_body_is_read() {
-        let open = |desk: &EnvelopeContext, peer, message: &Message| {
-            desk.open::<ReadLogId>(peer, message).unwrap_err()
+        let open = |envelopes: &EnvelopeContext, peer, message: &Message| {
+            envelopes.open::<ReadLogId>(peer, message).unwrap_err()
         };
-        let recovered = open(&desk(2, 0xbb), 1, &message());
+        let recovered = open(&envelopes(2, 0xbb), 1, &message());
         assert!(matches!(recovered, EnvelopeRefused::Origin { .. }), "an old lineage");
-        assert!(matches!(open(&desk(3, 0xaa), 1, &message()), EnvelopeRefused::To { have: 2, .. }));
-        let claimed = open(&desk(2, 0xaa), 7, &message());
+        assert!(matches!(
+            open(&envelopes(3, 0xaa), 1, &message()),
+            EnvelopeRefused::To { have: 2, .. }
+        ));
+        let claimed = open(&envelopes(2, 0xaa), 7, &message());
         assert!(matches!(claimed, EnvelopeRefused::From { have: 1, want: 7 }));
         let newer = Message { codec: CODEC + 1, ..message() };
-        assert!(matches!(open(&desk(2, 0xaa), 1, &newer), EnvelopeRefused::Codec { .. }));
+        assert!(matches!(open(&envelopes(2, 0xaa), 1, &newer), EnvelopeRefused::Codec { .. }));
         let torn = Message { body: message().body.slice(..5), ..message() };
-        assert!(matches!(open(&desk(2, 0xaa), 1, &torn), EnvelopeRefused::Body(_)));
+        assert!(matches!(open(&envelopes(2, 0xaa), 1, &torn), EnvelopeRefused::Body(_)));
         let huge = Message { body: Bytes::from(vec![0xff; 64]), ..message() };
-        assert!(matches!(open(&desk(2, 0xaa), 1, &huge), EnvelopeRefused::Body(_)));
+        assert!(matches!(open(&envelopes(2, 0xaa), 1, &huge), EnvelopeRefused::Body(_)));
     }
 }

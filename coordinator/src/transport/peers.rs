@@ -81,7 +81,7 @@ pub struct Peers {
 }
 
 struct Inner {
-    desk: EnvelopeContext,
+    envelopes: EnvelopeContext,
     /// Only grows, and an id keeps its address.
     known: watch::Sender<BTreeMap<u64, Peer>>,
     /// The coordinators that this host's owner keeps out of Raft.
@@ -109,14 +109,14 @@ struct Peer {
 impl Peers {
     /// Creates channels to all other `addresses`, without dialing.
     pub fn new(
-        desk: EnvelopeContext,
+        envelopes: EnvelopeContext,
         addresses: &BTreeMap<u64, String>,
         tls: Arc<rustls::ClientConfig>,
         dial: &Dial,
     ) -> Self {
         let (known, ignored) = Default::default();
         let (dial, tempo) = (dial.clone(), Tempo::default());
-        let peers = Self { inner: Arc::new(Inner { desk, known, ignored, tls, dial, tempo }) };
+        let peers = Self { inner: Arc::new(Inner { envelopes, known, ignored, tls, dial, tempo }) };
         for (id, address) in addresses {
             peers.add(*id, address);
         }
@@ -125,9 +125,9 @@ impl Peers {
 
     /// Creates the channels to `id`, and returns whether it was unknown.
     pub(crate) fn add(&self, id: u64, address: &str) -> bool {
-        let Inner { desk, known, tls, dial, .. } = &*self.inner;
+        let Inner { envelopes, known, tls, dial, .. } = &*self.inner;
         known.send_if_modified(|known| {
-            if id == desk.own() || known.contains_key(&id) {
+            if id == envelopes.own() || known.contains_key(&id) {
                 return false;
             }
             let (address, dials) = (address.to_owned(), Arc::<AtomicU64>::default());
@@ -148,7 +148,7 @@ impl Peers {
         if !self.inner.ignored.borrow().contains(&peer) {
             return Ok(());
         }
-        let own = self.desk().own();
+        let own = self.envelopes().own();
         Err(Status::unavailable(format!(
             "coordinator {own} ignores coordinator {peer}, until its owner runs \
              `quorate coordinator ignore {peer} --undo`"
@@ -165,8 +165,8 @@ impl Peers {
     }
 
     /// Returns the envelope context.
-    pub fn desk(&self) -> &EnvelopeContext {
-        &self.inner.desk
+    pub fn envelopes(&self) -> &EnvelopeContext {
+        &self.inner.envelopes
     }
 
     /// Returns the factor of Raft's timeouts.

@@ -248,12 +248,7 @@ impl Store {
         if let Err(refused) = quota.restore_ballast() {
             tracing::warn!(%refused, "cannot recreate the ballast file");
         }
-        let snapshots = SnapshotReceiver::new(
-            leaves.clone(),
-            leaf_writer.clone(),
-            raft_writer.clone(),
-            fault.clone(),
-        );
+        let snapshots = SnapshotReceiver::new(leaves.clone(), leaf_writer.clone(), fault.clone());
         let log = LogStore::new(memory, raft_writer.clone(), fault.clone());
         Ok(Self {
             log_size: log.size(),

@@ -166,9 +166,7 @@ pub(super) fn classify(status: Status) -> Verdict {
             return Verdict::Wait(Box::new(problem), delay);
         }
         if !problem.is_retryable() {
-            // Older coordinators do not mark a full store as local.
-            let is_local =
-                problem.coordinator().is_some() || problem.code() == ErrorCode::StoreQuota;
+            let is_local = problem.coordinator().is_some();
             let refused = CallError::Refused(Box::new(problem));
             return if is_local { Verdict::Local(refused) } else { Verdict::Final(refused) };
         }

@@ -29,7 +29,6 @@ impl ClusterVerdict {
             reading::ServiceState::Degraded => ServiceState::Degraded,
             reading::ServiceState::NotServing => ServiceState::NotServing,
             reading::ServiceState::Unknown => ServiceState::Unknown,
-            _ => ServiceState::Unspecified,
         };
         Self {
             state: state.into(),
@@ -84,8 +83,8 @@ impl MemberRole {
 }
 
 impl MemberReading {
-    /// Returns the reading of `member` in `cluster`. Without one, as from a coordinator of an older
-    /// version, only the position of its status is known.
+    /// Returns the reading of `member` in `cluster`. Without one, only the position of its status
+    /// is known.
     #[must_use]
     pub fn of(member: &MemberStatus, cluster: Option<&ClusterReading>) -> Self {
         let mut all = cluster.into_iter().flat_map(|cluster| &cluster.members);

@@ -14,7 +14,7 @@ use quorate_attest::log_time::CosignTime;
 use quorate_attest::proof::TlogProof;
 use quorate_coordinator::storage::{
     positions, readings, recovered,
-    survivor::{Survey, Survivor},
+    survivor::{StoreSurvey, Survivor},
     suspension::save_charter,
 };
 use quorate_node::Config as AgentConfig;
@@ -102,7 +102,7 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
 }
 
 /// Returns whether `log` goes further than the host's own certified log.
-fn is_ahead(log: &Log, own: &Survey, host: &Host) -> bool {
+fn is_ahead(log: &Log, own: &StoreSurvey, host: &Host) -> bool {
     let (history, size) =
         (&log.export.history, own.certified.as_ref().map(|(head, _)| head.checkpoint.size));
     (history.origin().incarnation, Some(history.size())) > (host.charter.origin.incarnation, size)
@@ -112,7 +112,7 @@ fn is_ahead(log: &Log, own: &Survey, host: &Host) -> bool {
 /// `suspended` gets the log's last charter, and returns the identity of the suspended host.
 pub(super) fn from_store(
     host: &Host,
-    (survivor, survey): (&Survivor, &Survey),
+    (survivor, survey): (&Survivor, &StoreSurvey),
     other: Option<Collection>,
     suspended: impl FnOnce(&Charter) -> Result<Collection, Failure>,
 ) -> Result<Collection, Failure> {
@@ -155,13 +155,14 @@ fn from_file(
     host: &Host,
     request: &Collect,
     (path, log): (&Path, &Log),
-    own: Option<&Survey>,
+    own: Option<&StoreSurvey>,
 ) -> Result<Collection, Failure> {
     let (history, other) = (&log.export.history, log.collection.as_ref());
     let agents = find_agents(request, host, history.charter())?;
     let size = history.size().get();
-    let is_same_log =
-        |it: &&Survey| it.certified.as_ref().is_some_and(|(_, it)| it.origin == *history.origin());
+    let is_same_log = |it: &&StoreSurvey| {
+        it.certified.as_ref().is_some_and(|(_, it)| it.origin == *history.origin())
+    };
     let own_head = own.filter(is_same_log).map_or(0, |it| it.largest_head);
     let mut collection = Collection {
         certified: log.export.head.checkpoint().size.get(),
@@ -194,7 +195,7 @@ fn from_file(
 fn add_reports(
     collection: &mut Collection,
     host: &Host,
-    own: Option<&Survey>,
+    own: Option<&StoreSurvey>,
     other: Option<&Collection>,
 ) {
     if let Some(survey) = own {

@@ -52,8 +52,8 @@ impl Amendments for Context {
         let handle = &self.handle;
         let peer = certified_peer(&request, handle)?;
         let PresentRequest { envelope, charter } = request.into_inner();
-        let desk = handle.peers().desk();
-        desk.check_envelope(peer, envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        let envelopes = handle.peers().envelopes();
+        envelopes.check_envelope(peer, envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
         // A replica that has a leader gets every amendment in force through Raft.
         let is_behind = handle.may_be_behind();
         if is_behind && !charter.is_empty() {
@@ -154,7 +154,7 @@ async fn present_all(peer: u64, handle: &Handle, epoch: u64) -> Result<(), Statu
 async fn present(peer: u64, handle: &Handle, charter: Bytes) -> Result<PresentResponse, Status> {
     let peers = handle.peers();
     let mut client = peers.amendments(peer).map_err(|why| Status::unavailable(why.to_string()))?;
-    let request = PresentRequest { envelope: Some(peers.desk().envelope(peer)), charter };
+    let request = PresentRequest { envelope: Some(peers.envelopes().envelope(peer)), charter };
     let answer = timeout(pace::extend(ANSWER_WITHIN), client.present(request)).await;
     answer
         .map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?

@@ -65,7 +65,7 @@ impl Context {
             let Some(stored) = calls.next().await else {
                 let what = format!(
                     "the evidence was stored on {have} coordinators and {need} are needed; the \
-                     others are unreachable, full or of an older version"
+                     others are unreachable or full"
                 );
                 let problem = Problem::new(ErrorCode::NoQuorum, what);
                 return Err(problem.with("have", have).with("need", need).into());
@@ -116,7 +116,11 @@ impl Context {
         envelope: Option<&Envelope>,
     ) -> Result<(), Status> {
         let peer = peer_of(request, &self.handle)?;
-        self.handle.peers().desk().check_envelope(peer, envelope).map_err(|no| refuse(peer, &no))
+        self.handle
+            .peers()
+            .envelopes()
+            .check_envelope(peer, envelope)
+            .map_err(|no| refuse(peer, &no))
     }
 }
 
@@ -134,13 +138,14 @@ pub(super) fn check_size(evidence: &[u8]) -> Result<(), Status> {
 
 async fn put(handle: Handle, peer: u64, evidence: Bytes) -> Option<()> {
     let mut client = handle.peers().evidence(peer).ok()?;
-    let request = PutCopyRequest { envelope: Some(handle.peers().desk().envelope(peer)), evidence };
+    let request =
+        PutCopyRequest { envelope: Some(handle.peers().envelopes().envelope(peer)), evidence };
     timeout(pace::extend(ANSWER_WITHIN), client.put_copy(request)).await.ok()?.ok().map(drop)
 }
 
 async fn get(handle: Handle, peer: u64, digest: Digest) -> Option<Bytes> {
     let mut client = handle.peers().evidence(peer).ok()?;
-    let envelope = Some(handle.peers().desk().envelope(peer));
+    let envelope = Some(handle.peers().envelopes().envelope(peer));
     let request = GetCopyRequest { envelope, digest: digest.to_string() };
     let answer = timeout(pace::extend(ANSWER_WITHIN), client.get_copy(request)).await.ok()?.ok()?;
     let evidence = answer.into_inner().evidence;

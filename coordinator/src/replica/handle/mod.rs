@@ -133,7 +133,7 @@ impl Handle {
 
     /// This coordinator's id.
     pub fn own(&self) -> u64 {
-        self.peers().desk().own()
+        self.peers().envelopes().own()
     }
 
     /// Public addresses by id.
@@ -203,7 +203,7 @@ impl Handle {
     /// Returns the leader if this replica's wall clock is further from the leader's than allowed.
     pub(crate) fn leader_with_another_time(&self) -> Option<u64> {
         let leader = self.leader().filter(|leader| *leader != self.own())?;
-        let (theirs, ours) = (self.peers().desk().clocks().of(leader)?, self.clock().now());
+        let (theirs, ours) = (self.peers().envelopes().clocks().of(leader)?, self.clock().now());
         (clock::is_ahead(theirs, ours) || clock::is_ahead(ours, theirs)).then_some(leader)
     }
 
@@ -269,7 +269,7 @@ impl Handle {
     /// would block all later entries.
     pub(crate) fn stamp(&self) -> Option<LogTime> {
         let now = self.clock().now();
-        let clocks = self.peers().desk().clocks();
+        let clocks = self.peers().envelopes().clocks();
         let (mut voters, mut takers) = (0, 0);
         for voter in self.raft().voter_ids() {
             voters += 1;

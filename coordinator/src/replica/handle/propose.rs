@@ -221,7 +221,7 @@ impl Handle {
         let mut client =
             self.peers().raft(leader, Lane::Call).map_err(|error| not_leader(error.to_string()))?;
         let request = ProposeRequest {
-            envelope: Some(self.peers().desk().envelope(leader)),
+            envelope: Some(self.peers().envelopes().envelope(leader)),
             codec: CODEC,
             body: Bytes::from(encode_body(&asked.body)),
             caller: asked.caller.map(|name| name.to_string()).unwrap_or_default(),

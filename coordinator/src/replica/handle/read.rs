@@ -98,8 +98,8 @@ impl Handle {
             .peers()
             .raft(leader, Lane::Call)
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        let desk = self.peers().desk();
-        let answer = client.read_index(desk.question(leader)).await?.into_inner();
-        desk.open(leader, &answer).map_err(|refused| Status::unavailable(refused.to_string()))
+        let envelopes = self.peers().envelopes();
+        let answer = client.read_index(envelopes.question(leader)).await?.into_inner();
+        envelopes.open(leader, &answer).map_err(|refused| Status::unavailable(refused.to_string()))
     }
 }

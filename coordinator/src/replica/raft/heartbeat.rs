@@ -44,7 +44,7 @@ impl PeerLane {
             None => self.dial(message).await?,
         };
         let (peers, to) = self.destination();
-        let again = || peers.desk().seal(to, request);
+        let again = || peers.envelopes().seal(to, request);
         let answer =
             next_answer(&line.requests, &mut line.answers, &mut line.unread, repeat, again);
         let answer = answer.await.transpose().map_err(|status| self.failed(status))?;

@@ -126,7 +126,7 @@ impl PeerLane {
     }
 
     pub(super) fn seal<R: Record>(&self, record: &R) -> Message {
-        self.network.peers.desk().seal(self.to, record)
+        self.network.peers.envelopes().seal(self.to, record)
     }
 
     pub(super) fn destination(&self) -> (&Peers, u64) {
@@ -166,7 +166,7 @@ impl PeerLane {
 fn open<A: Record>(peers: &Peers, from: u64, message: &Message) -> RpcResult<A> {
     // The stream may be older than the owner's order. An answer with a higher term would depose us.
     peers.check_not_ignored(from).map_err(|status| failed(from, status))?;
-    peers.desk().open(from, message).map_err(|refused: EnvelopeRefused| {
+    peers.envelopes().open(from, message).map_err(|refused: EnvelopeRefused| {
         // A version clash must be visible and must not become a tight loop.
         let labels = [("peer", from.to_string()), ("reason", refused.label().to_owned())];
         counter!("quorate_raft_messages_refused_total", &labels).increment(1);
@@ -248,7 +248,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
             }
             let mut client = self.client()?;
             let sent = Arc::new(AtomicU64::new(0));
-            let (desk, to) = (self.network.peers.desk().clone(), self.to);
+            let (envelopes, to) = (self.network.peers.envelopes().clone(), self.to);
             let count = sent.clone();
             let input = stream::iter([first]).chain(input);
             let input = piggyback::commits(input, self.network.leaves.clone());
@@ -257,7 +257,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 if !request.entries.is_empty() {
                     Failpoint::EntriesToSend.reach();
                 }
-                desk.seal(to, &request)
+                envelopes.seal(to, &request)
             });
             let within_time = self.answer_within(&option);
             let answers = within(within_time, client.stream_append(requests))

@@ -130,7 +130,7 @@ async fn ask_enough(
 ) -> Result<BTreeSet<u64>, RolledBack> {
     let need = answers_needed(charter);
     let listed: BTreeSet<u64> = membership::roster(charter).into_keys().collect();
-    for id in listed.iter().filter(|id| **id != peers.desk().own()) {
+    for id in listed.iter().filter(|id| **id != peers.envelopes().own()) {
         if peers.exchange(*id).is_err() {
             tracing::warn!(peer = id, "no address of this coordinator is configured (peers.ID)");
         }
@@ -165,7 +165,7 @@ async fn ask_enough(
             }
         }
         if answered.len() >= need {
-            answered.insert(peers.desk().own());
+            answered.insert(peers.envelopes().own());
             return Ok(&listed - &answered);
         }
         if told.is_none_or(|told| told.elapsed() > LOG_EVERY) {
@@ -230,7 +230,7 @@ async fn ask_one(peers: &Peers, id: u64) -> Option<OwnHeadResponse> {
     // One false answer would keep this coordinator from starting.
     peers.check_not_ignored(id).ok()?;
     let mut client = peers.exchange(id).ok()?;
-    let request = OwnHeadRequest { envelope: Some(peers.desk().envelope(id)) };
+    let request = OwnHeadRequest { envelope: Some(peers.envelopes().envelope(id)) };
     match timeout(pace::extend(ANSWER_WITHIN), client.own_head(request)).await {
         Ok(Ok(answer)) => Some(answer.into_inner()),
         Ok(Err(status)) => {

@@ -90,7 +90,11 @@ impl RaftServer {
     }
 
     pub(super) fn open<R: Record>(&self, peer: u64, message: &Message) -> Result<R, Status> {
-        self.handle.peers().desk().open(peer, message).map_err(|refused| refuse(peer, &refused))
+        self.handle
+            .peers()
+            .envelopes()
+            .open(peer, message)
+            .map_err(|refused| refuse(peer, &refused))
     }
 
     /// Refuses a term that elections cannot have reached. Terms never decrease, so one such message
@@ -104,7 +108,7 @@ impl RaftServer {
     }
 
     pub(super) fn seal<R: Record>(&self, peer: u64, record: &R) -> Message {
-        self.handle.peers().desk().seal(peer, record)
+        self.handle.peers().envelopes().seal(peer, record)
     }
 
     fn answer<R: Record>(&self, peer: u64, record: &R) -> Response<Message> {
@@ -205,10 +209,10 @@ impl raft_server::Raft for RaftServer {
             bad: Some(bad),
         };
         let requests = stream::unfold(incoming, MessageStream::next);
-        let desk = self.handle.peers().desk().clone();
+        let envelopes = self.handle.peers().envelopes().clone();
         let answers = self.handle.raft().stream_append(requests).map(move |answer| match answer {
             // The wire has no room for a conflict's hint, so the leader searches without one.
-            Ok(answer) => Ok(desk.seal(peer, &StreamAppendAnswer(answer.map_err(Into::into)))),
+            Ok(answer) => Ok(envelopes.seal(peer, &StreamAppendAnswer(answer.map_err(Into::into)))),
             Err(stopped) => Err(fatal(&stopped)),
         });
         // The error comes after the answers to all earlier messages.
@@ -280,7 +284,7 @@ impl raft_server::Raft for RaftServer {
         let peer = self.peer(&request)?;
         self.handle
             .peers()
-            .desk()
+            .envelopes()
             .check_message(peer, request.get_ref())
             .map_err(|refused| refuse(peer, &refused))?;
         let read_log_id: ReadLogId = self.handle.leader_read_index().await?;
@@ -294,9 +298,10 @@ impl raft_server::Raft for RaftServer {
         let peer = self.peer(&request)?;
         self.handle.authorize_listed(peer)?;
         let request = request.into_inner();
-        let desk = self.handle.peers().desk();
-        desk.check_envelope(peer, request.envelope.as_ref())
-            .and_then(|()| desk.check_codec(request.codec))
+        let envelopes = self.handle.peers().envelopes();
+        envelopes
+            .check_envelope(peer, request.envelope.as_ref())
+            .and_then(|()| envelopes.check_codec(request.codec))
             .map_err(|refused| refuse(peer, &refused))?;
         Ok(Response::new(self.handle.forwarded(peer, request, &self.verifiers).await?))
     }

@@ -106,7 +106,7 @@ impl Handle {
         }
         let now = self.clock().now();
         for peer in self.peers().ids() {
-            let Some(shown) = self.peers().desk().clocks().of(peer) else { continue };
+            let Some(shown) = self.peers().envelopes().clocks().of(peer) else { continue };
             let offset_ms = float(shown.since(now).get()) - float(now.since(shown).get());
             gauge!("quorate_clock_offset_seconds", "peer" => peer.to_string())
                 .set(offset_ms / 1_000.0);

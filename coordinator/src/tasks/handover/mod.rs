@@ -184,10 +184,10 @@ impl Monitor {
         successor
     }
 
-    /// Asks `follower` to probe `target`. An older release, like a silent follower, reports nothing.
+    /// Asks `follower` to probe `target`. A silent follower reports nothing.
     async fn ask(&self, follower: u64, target: u64) -> Option<CheckResponse> {
         let peers = self.handle.peers();
-        let request = CheckRequest { envelope: Some(peers.desk().envelope(follower)), target };
+        let request = CheckRequest { envelope: Some(peers.envelopes().envelope(follower)), target };
         let mut client = peers.reachability(follower).ok()?;
         let answer = timeout(self.handle.patience() * 2, client.check(request)).await;
         Some(answer.ok()?.ok()?.into_inner())

@@ -75,7 +75,7 @@ impl Reachability for Prober {
     ) -> Result<Response<CheckResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let CheckRequest { envelope, target } = request.into_inner();
-        let checked = self.handle.peers().desk().check_envelope(peer, envelope.as_ref());
+        let checked = self.handle.peers().envelopes().check_envelope(peer, envelope.as_ref());
         checked.map_err(|refused| refuse(peer, &refused))?;
         let busy = |_| Status::unavailable("too many reachability checks are under way");
         let _permit = self.permits.try_acquire().map_err(busy)?;

@@ -77,7 +77,7 @@ async fn keep_leading(parts: Parts) {
     let mut guard = ClockGuard::new(parts.handle.clock());
     let mut applied = parts.handle.applied();
     let mut compare_at = Instant::now() + COMPARE_EVERY;
-    let mut memory = Memory::default();
+    let mut memory = LeaderState::default();
     loop {
         let mut wake = Instant::now() + LOOK_EVERY;
         if Instant::now() >= compare_at {
@@ -107,7 +107,7 @@ async fn keep_leading(parts: Parts) {
 
 /// The loop's state.
 #[derive(Default)]
-struct Memory {
+struct LeaderState {
     /// Each agent's last rejected observation. Resending it would only add another entry.
     rejected: BTreeMap<KeyName, Sequence>,
     /// Kept across elections, or frequent ones would postpone every cancellation for ever.
@@ -118,7 +118,7 @@ struct Memory {
     hand_over: Option<(Instant, Duration)>,
 }
 
-impl Memory {
+impl LeaderState {
     fn rest_at_least(&mut self, rest: Duration) {
         let (at, pause) = self.hand_over.unwrap_or((Instant::now(), rest));
         self.hand_over = Some((at.max(Instant::now() + rest), pause));
@@ -143,7 +143,7 @@ struct DueWork {
 
 impl Parts {
     /// Does what is due, and returns when to check again.
-    async fn tend(&self, guard: &ClockGuard, memory: &mut Memory) -> Option<Instant> {
+    async fn tend(&self, guard: &ClockGuard, memory: &mut LeaderState) -> Option<Instant> {
         let known = self.handle.machine(|machine| machine.state().observations().clone()).ok()?;
         let held = self.signer.observations(move |newest| !is_replicated(&known, newest)).await;
         let clock = self.handle.clock().now();
@@ -193,7 +193,7 @@ impl Parts {
     async fn replicate(
         &self,
         mut observes: Vec<Signed<Observe>>,
-        memory: &mut Memory,
+        memory: &mut LeaderState,
     ) -> ProposeResult {
         observes.retain(|Signed { statement, .. }| {
             memory.rejected.get(&statement.agent) != Some(&statement.sequence)
@@ -236,7 +236,7 @@ impl Parts {
     /// Transfers leadership to each follower in turn while this clock is far behind log time, which
     /// stalls deadlines and makes cosigners refuse decisions. If none takes over, it keeps leading,
     /// so that signed statements are still ordered.
-    async fn heed_log_time(&self, behind: Span, memory: &mut Memory) {
+    async fn heed_log_time(&self, behind: Span, memory: &mut LeaderState) {
         if behind <= BEHIND_MAX {
             memory.hand_over = None;
             return;

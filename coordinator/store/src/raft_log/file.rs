@@ -19,8 +19,6 @@ pub(crate) enum RaftOperation {
     Append { entries: Vec<Entry>, flushed: IOFlushed<TypeConfig> },
     /// Durable before `ack`: a vote that is forgotten makes two leaders in one term.
     Vote { vote: Vote, ack: Ack },
-    /// Writes nothing. Every earlier write is durable before `ack`.
-    Barrier { ack: Ack },
     /// Removes entries from `first` on. Joins the next commit, and is repeated after a crash.
     Truncate { first: u64 },
     /// Removes entries up to `upto`. Joins the next commit, and is repeated after a crash.
@@ -41,10 +39,7 @@ impl Operation for RaftOperation {
 
     fn is_durable(&self) -> bool {
         match self {
-            Self::Append { .. }
-            | Self::Vote { .. }
-            | Self::Barrier { .. }
-            | Self::Snapshot { .. } => true,
+            Self::Append { .. } | Self::Vote { .. } | Self::Snapshot { .. } => true,
             Self::Truncate { .. } | Self::Purge { .. } | Self::Committed { .. } => false,
         }
     }
@@ -63,7 +58,6 @@ impl Operation for RaftOperation {
                 Self::Vote { vote, .. } => {
                     meta::put_record(&mut meta, StoreFile::Raft, meta::KEY_VOTE, vote)?;
                 }
-                Self::Barrier { .. } => {}
                 Self::Truncate { first } => log::truncate(&mut log, *first)?,
                 Self::Purge { upto } => {
                     log::purge(&mut log, upto.index)?;
@@ -89,7 +83,7 @@ impl Operation for RaftOperation {
                 flushed.io_completed(result.map_err(|fault| to_io(&fault)));
             }
             // A caller that no longer waits has been dropped with its Raft core.
-            Self::Vote { ack, .. } | Self::Barrier { ack } | Self::Snapshot { ack, .. } => {
+            Self::Vote { ack, .. } | Self::Snapshot { ack, .. } => {
                 drop(ack.send(result));
             }
             Self::Truncate { .. } | Self::Purge { .. } | Self::Committed { .. } => {}

@@ -11,7 +11,6 @@ use super::{LeafSource, SnapshotChunk, SnapshotData, SnapshotHeader, StateSource
 use crate::fault::{Fault, FaultCell};
 use crate::leaves::file::LeafOperation;
 use crate::leaves::{Leaves, LeavesError};
-use crate::raft_log::file::RaftOperation;
 use crate::snapshot::head_of;
 use crate::writer::WriterHandle;
 
@@ -88,7 +87,6 @@ pub struct SnapshotReceiver {
     turn: Arc<Semaphore>,
     leaves: Leaves,
     writer: WriterHandle<LeafOperation>,
-    raft_writer: WriterHandle<RaftOperation>,
     fault: FaultCell,
 }
 
@@ -96,18 +94,9 @@ impl SnapshotReceiver {
     pub(crate) fn new(
         leaves: Leaves,
         writer: WriterHandle<LeafOperation>,
-        raft_writer: WriterHandle<RaftOperation>,
         fault: FaultCell,
     ) -> Self {
-        Self { turn: Arc::new(Semaphore::new(1)), leaves, writer, raft_writer, fault }
-    }
-
-    /// Waits until every entry that was appended to the Raft log so far is durable.
-    ///
-    /// # Errors
-    /// [`SnapshotRefused::Local`] if the disk fails.
-    pub async fn flush_log(&self) -> Result<(), SnapshotRefused> {
-        Ok(self.raft_writer.run(|ack| RaftOperation::Barrier { ack }).await?)
+        Self { turn: Arc::new(Semaphore::new(1)), leaves, writer, fault }
     }
 
     /// Starts to receive the snapshot that `header` announces.

@@ -25,13 +25,6 @@ const QUEUE_MAX: usize = 16;
 /// Alarms that a slow listener can be behind before it misses some.
 const ALARMS_MAX: usize = 1024;
 
-/// The machine between two batches, with the last entry it has applied.
-#[derive(Debug)]
-struct PublishedState {
-    machine: Machine,
-    applied: Option<LogId>,
-}
-
 enum Message {
     Apply { entries: Vec<Entry>, done: oneshot::Sender<Result<Vec<Reply>, Arc<Fault>>> },
     Freeze(oneshot::Sender<MachineCopy>),
@@ -59,7 +52,7 @@ pub struct Raised {
 #[derive(Debug, Clone)]
 pub struct MachineHandle {
     messages: mpsc::Sender<Message>,
-    shown: watch::Receiver<Arc<PublishedState>>,
+    shown: watch::Receiver<Arc<Machine>>,
     applied: watch::Receiver<Option<LogId>>,
     restored: watch::Receiver<u64>,
     alarms: broadcast::Sender<Raised>,
@@ -69,18 +62,10 @@ pub struct MachineHandle {
 impl MachineHandle {
     /// Runs `read` on the state machine between two batches of entries.
     pub fn read<T>(&self, read: impl FnOnce(&Machine) -> T) -> Result<T, Arc<Fault>> {
-        self.read_at(|machine, _| read(machine))
-    }
-
-    /// Like [`read`](Self::read), but also passes the last applied entry.
-    pub fn read_at<T>(
-        &self,
-        read: impl FnOnce(&Machine, Option<LogId>) -> T,
-    ) -> Result<T, Arc<Fault>> {
         self.fault.check()?;
         // Not borrowed while it is read: the owner would wait.
         let shown = Arc::clone(&self.shown.borrow());
-        Ok(read(&shown.machine, shown.applied))
+        Ok(read(&shown))
     }
 
     /// Returns the last applied entry; changes after its leaves can be read.
@@ -140,8 +125,7 @@ pub(crate) fn start(
     let leaves = watch::Sender::new(0);
     let restored = watch::Sender::new(0);
     let alarms = broadcast::Sender::new(ALARMS_MAX);
-    let shown =
-        watch::Sender::new(Arc::new(PublishedState { machine: Machine::new(), applied: None }));
+    let shown = watch::Sender::new(Arc::new(Machine::new()));
     let handle = MachineHandle {
         messages,
         shown: shown.subscribe(),
@@ -172,7 +156,7 @@ struct Owner {
     /// Leaves announced so far.
     size: u64,
     membership: StoredMembership,
-    shown: watch::Sender<Arc<PublishedState>>,
+    shown: watch::Sender<Arc<Machine>>,
     applied: watch::Sender<Option<LogId>>,
     restored: watch::Sender<u64>,
     leaves: watch::Sender<u64>,
@@ -239,7 +223,7 @@ impl Owner {
 
     /// Publishes the state machine and its number of leaves atomically.
     fn show(&mut self, applied: Option<LogId>) {
-        let shown = Arc::new(PublishedState { machine: self.machine.clone(), applied });
+        let shown = Arc::new(self.machine.clone());
         let size = head_of(&self.machine).size.get();
         let mut before = None;
         self.leaves.send_if_modified(|leaves| {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorate_attest::certificate::{
-    Certificate, OutsideWindow, judge_amended_since, judge_freshness, judge_outdated_since,
+    Certificate, OutsideWindow, judge_amended_since, judge_freshness, judge_outdated,
 };
 use quorate_attest::head::{CosignedHead, VerifiedHead};
 use quorate_attest::history::{History, Slot};
@@ -148,7 +148,7 @@ impl View {
         certificate: &Certificate,
         now: LogTime,
     ) -> Result<(), OutsideWindow> {
-        judge_outdated_since(history, certificate, |leaf| self.amendments.certified(leaf), now)
+        judge_outdated(history, certificate, |leaf| self.amendments.certified(leaf), now)
     }
 
     /// Checks that no gate can still act on a head from before the newest amendment.

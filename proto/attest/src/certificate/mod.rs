@@ -15,7 +15,7 @@ use thiserror::Error;
 pub use proved::{ProvedLeaf, verify_leaf};
 pub use start::{
     HeadRelation, OutsideWindow, judge_amended_since, judge_freshness, judge_outdated,
-    judge_outdated_since, judge_window, relate_heads,
+    judge_window, relate_heads,
 };
 
 use crate::charter::Charter;

@@ -76,21 +76,12 @@ fn oldest(max_age: Span, now: LogTime) -> CosignTime {
 /// need not be the newest. It lasts for the charter's maximum age plus twice the skew, since the
 /// gate's clock may be slow and the verifier's fast.
 ///
-/// A former, longer age also counts from this certificate. A verifier that saw the amendment
-/// certified earlier calls [`judge_outdated_since`].
-pub fn judge_outdated(
-    history: &History,
-    certificate: &Certificate,
-    now: LogTime,
-) -> Result<(), OutsideWindow> {
-    judge_outdated_since(history, certificate, |_| None, now)
-}
-
-/// Checks the same as [`judge_outdated`], given when amendments were certified.
+/// A former, longer age also counts from this certificate, unless the verifier saw the amendment
+/// certified earlier.
 ///
 /// `certified` returns [`VerifiedHead::known_by`] of the earliest head that the verifier saw with that
 /// leaf in it.
-pub fn judge_outdated_since(
+pub fn judge_outdated(
     history: &History,
     certificate: &Certificate,
     certified: impl Fn(LeafIndex) -> Option<CosignTime>,
@@ -115,7 +106,7 @@ pub fn judge_outdated_since(
 /// coordinators that have left, and an agent of an earlier release reads no later one.
 ///
 /// `amended` is [`VerifiedHead::known_by`] of the earliest head that the verifier saw under the present
-/// charter, and `certified` is as in [`judge_outdated_since`].
+/// charter, and `certified` is as in [`judge_outdated`].
 pub fn judge_amended_since(
     history: &History,
     certificate: &Certificate,

@@ -60,8 +60,8 @@ pub use refused::LeafRefused;
 pub use refusers::{RefusalTally, Refusers};
 pub use response::{Opener, Response, Timer};
 pub use start::ClusterStart;
+pub use veto::excludes;
 pub use veto::{can_be_vetoed, count_vetoes, effect_of_vetoes};
-pub use veto::{effect_of_veto, excludes};
 
 use incident::Incidents;
 use outdated::StaleGateWindows;

@@ -24,16 +24,10 @@ pub fn excludes(charter: &Charter, proposal: &Proposal, key: &KeyName) -> bool {
     }
 }
 
-/// Returns the effect of a veto by `key` alone, before any vote, or `None` if it has none.
+/// Returns the joint effect of the vetoes of `signers` on a proposal that `approvers` have approved.
 ///
 /// The proposer can withdraw. An operator can veto, unless the proposal revokes that key or
 /// is an abandon. An abandon is the way out of a stuck slot, and can only be voted down.
-#[must_use]
-pub fn effect_of_veto(charter: &Charter, proposal: &Proposal, key: &KeyName) -> Option<VoidCause> {
-    effect_of_vetoes(charter, proposal, &BTreeSet::from([key.clone()]), &BTreeSet::new())
-}
-
-/// Returns the joint effect of the vetoes of `signers` on a proposal that `approvers` have approved.
 #[must_use]
 pub fn effect_of_vetoes(
     charter: &Charter,
