@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_attest::wording;
 use serde::Serialize;
 
 use crate::error_code::{ErrorCode, Retry};
@@ -90,7 +89,7 @@ impl Problem {
     /// the next coordinator.
     #[must_use]
     pub fn local_to(mut self, id: u64) -> Self {
-        self.message = bounded(wording::with_coordinator(id, &self.message));
+        self.message = bounded(format!("coordinator {id}: {}", self.message));
         self.with(COORDINATOR, id)
     }
 
@@ -117,6 +116,13 @@ impl Problem {
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message
+    }
+
+    /// Returns the message without the name that [`Self::local_to`] gave it.
+    #[must_use]
+    pub fn cause(&self) -> &str {
+        let named = self.coordinator().and_then(|_| self.message.split_once(": "));
+        named.map_or(&self.message, |(_, cause)| cause)
     }
 
     /// Returns the metadata.
@@ -214,6 +220,7 @@ impl From<&Problem> for Refusal {
             metadata: problem.metadata.clone(),
             next_allowed: problem.allowed_at(),
             command: problem.fact(COMMAND).unwrap_or_default().to_owned(),
+            ..Self::default()
         }
     }
 }

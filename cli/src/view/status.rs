@@ -2,7 +2,7 @@
 
 use quorate_attest::charter::Version;
 use quorate_attest::reading::Cause;
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::FirstStep;
 use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor, in_context};
 use quorate_ops::upgrade;
 use quorate_proto::pb::v1::{

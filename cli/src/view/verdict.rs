@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use quorate_attest::reading::Cause::{ColdStart, NoWrites, PrimaryLost, QuorumLost, Stalled};
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::FirstStep;
 use quorate_ops::advice::{Action, Recovery, Step, in_context};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterVerdict, GetStatusResponse, ServiceState,
@@ -173,6 +173,7 @@ mod tests {
             since: "2026-01-01T00:00:00Z".parse().ok().filter(|_| !cause.is_empty()),
             summary: summary.to_owned(),
             command: command.to_owned(),
+            step: command.split(' ').nth(1).unwrap_or_default().to_owned(),
             ..ClusterVerdict::default()
         };
         ClusterReading { cluster: cluster.to_owned(), verdict: Some(verdict), ..Default::default() }

@@ -9,7 +9,7 @@ use quorate_attest::{
     ladder::Severity,
     log_time::LogTime,
     remediation::Kind,
-    shell, terminal, wording,
+    shell, terminal,
 };
 use quorate_core::notify::{EVENT_BYTES_MAX, Event};
 
@@ -116,11 +116,17 @@ impl<'a> Topic<'a> {
             since: self.since,
             severity: self.severity,
             cluster: self.cluster.clone(),
-            summary: clip(&wording::with_cluster(&self.cluster, summary), TEXT_BYTES_MAX),
+            summary: clip(summary, TEXT_BYTES_MAX),
             command: command.into(),
             details: BTreeMap::new(),
         }
     }
+}
+
+/// Begins the summary of an event that stands alone with its cluster.
+pub(super) fn with_cluster(event: Event) -> Event {
+    let summary = clip(&format!("{}: {}", event.cluster, event.summary), TEXT_BYTES_MAX);
+    Event { summary, ..event }
 }
 
 /// Adds details to an event, except empty ones.
@@ -180,7 +186,7 @@ pub(crate) fn test_event(origin: &Origin, by: &str, now: LogTime) -> Event {
     let (name, cluster) = (format!("test/{now}"), origin.network.to_string());
     let topic = Topic { origin, name, cluster, since: now, severity: Severity::P4 };
     let summary = format!("test by {by}; nothing needs to be done");
-    finish(topic.event((TEST, &now), now, &summary, shell::quorate("status")))
+    finish(with_cluster(topic.event((TEST, &now), now, &summary, shell::quorate("status"))))
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(crate) async fn page(
     let (name, cluster) = (format!("alarm/old-quorum/{id}"), origin.network.to_string());
     let topic = Topic { origin, name, cluster, since: now, severity: Severity::P1 };
     let build = |kind: &str, summary: &str, command: String| {
-        event::finish(topic.event((kind, &nonce), now, summary, command))
+        event::finish(event::with_cluster(topic.event((kind, &nonce), now, summary, command)))
     };
     let raised = build(event::ALARM_RAISED, &message, abort_command(id, is_ordered));
     let ended = format!("the suspension of coordinator {id} has ended");

@@ -2,12 +2,11 @@
 //!
 //! The topic names neither a coordinator nor an incarnation, so whoever can send continues the same page.
 
-use quorate_attest::wording::FirstStep;
 use quorate_attest::{
     id::{ClusterId, Origin},
     ladder::Severity,
     log_time::{LogTime, Span},
-    reading::{Cause, ServiceState},
+    reading::{Cause, FirstStep, ServiceState},
 };
 use quorate_core::notify::{Event, Outbox};
 
@@ -102,11 +101,13 @@ impl Pager<'_> {
         let [verdict, state, cause, missing, member_causes] =
             ["verdict", "state", "cause", "missing-members", MEMBER_CAUSES]
                 .map(|key| detail(last, key).to_owned());
-        Facts { verdict, state, cause, missing, member_causes, command: last.command.clone() }
+        let (command, step) = (last.command.clone(), detail(last, "step").parse().ok());
+        Facts { verdict, state, cause, missing, member_causes, command, step }
     }
 
     fn event(&self, kind: &str, last: Option<&Event>, news: &str, asks: bool) -> Event {
-        let Facts { verdict, state, cause, missing, member_causes, command } = self.facts(last);
+        let Facts { verdict, state, cause, missing, member_causes, command, step } =
+            self.facts(last);
         let since = last.map_or(self.service.since, |last| last.since);
         let began = since.to_cosign_time().utc();
         let run = if asks { "Run" } else { "This is only an update: whoever handles it uses" };
@@ -117,7 +118,7 @@ impl Pager<'_> {
             summary += &format!(
                 " Sent by {sender}, which reaches no quorum of coordinators; it may be the one that is cut off."
             );
-            if FirstStep::decode(&command) == Some(FirstStep::DeclareDead) {
+            if step == Some(FirstStep::DeclareDead) {
                 summary += " The command checks that first, and asks before it changes anything.";
             } else if cause == Cause::Unreachable.as_str() {
                 summary +=
@@ -131,6 +132,7 @@ impl Pager<'_> {
             ("verdict", verdict),
             ("state", state),
             ("cause", cause),
+            ("step", step.map(|step| step.to_string()).unwrap_or_default()),
             ("missing-members", missing),
             (MEMBER_CAUSES, member_causes),
             (RUN_ON, OPERATOR_MACHINE.to_owned()),
@@ -185,9 +187,17 @@ pub(super) mod fixture {
                 Condition::Unclear => ["kv is unread", "unknown", "no-reports", ""],
             }
             .map(str::to_owned);
-            let command = "quorate declare-dead kv".to_owned();
-            let facts =
-                Facts { verdict, state, cause, missing, member_causes: String::new(), command };
+            let (command, step) =
+                ("quorate declare-dead kv".to_owned(), Some(FirstStep::DeclareDead));
+            let facts = Facts {
+                verdict,
+                state,
+                cause,
+                missing,
+                member_causes: String::new(),
+                command,
+                step,
+            };
             let (changed, since) = (at(since), at(since));
             Self {
                 origin: "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap(),
@@ -244,8 +254,8 @@ mod tests {
     #[test]
     fn a_survivor_vouches_only_for_the_command_that_checks_the_quorum() {
         let mut scene = Scene::new(Condition::Down, 0);
-        for (command, checks) in [("quorate declare-dead kv", true), ("quorate doctor", false)] {
-            scene.service.facts.command = command.to_owned();
+        for (step, checks) in [(FirstStep::DeclareDead, true), (FirstStep::Doctor, false)] {
+            scene.service.facts.step = Some(step);
             let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };
             let summary = survivor.current(None).unwrap().summary;
             assert_eq!(summary.contains("checks that first"), checks, "{summary}");

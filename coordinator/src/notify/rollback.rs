@@ -30,8 +30,12 @@ impl Notifier {
             let (name, cluster) = (format!("alarm/{NAME}/{own}"), origin.network.to_string());
             let topic = Topic { origin, name, cluster, since: now, severity: Severity::P2 };
             let list = shell::quorate("quorum list");
-            let event =
-                event::finish(topic.event((event::ALARM_RAISED, &now), now, &message, list));
+            let event = event::finish(event::with_cluster(topic.event(
+                (event::ALARM_RAISED, &now),
+                now,
+                &message,
+                list,
+            )));
             self.send_directly(event, false, Sink::wants);
         }
         let alarm = Alarm { name: NAME.to_owned(), message, since: Some(now.into()) };

@@ -116,6 +116,7 @@ pub(super) struct Facts {
     /// The members' causes, separated by spaces.
     pub(super) member_causes: String,
     pub(super) command: String,
+    pub(super) step: Option<FirstStep>,
 }
 
 impl Facts {
@@ -129,6 +130,7 @@ impl Facts {
             missing: missing.join(" "),
             member_causes: Vec::from_iter(verdict.member_causes.iter().map(Word::as_str)).join(" "),
             command: verdict.command.clone().unwrap_or_else(|| shell::quorate("status").into()),
+            step: verdict.step,
         }
     }
 }

@@ -28,7 +28,12 @@ pub(super) fn due(charter: &Charter, own: &Outbox, leads: bool, now: LogTime) ->
         let (topic, summary) =
             (Topic::of(origin, last?), format!("it has rules version {version}"));
         let occasion = (event::ALARM_CLOSED, &version as _);
-        return Some(event::finish(topic.event(occasion, now, &summary, shell::quorate("status"))));
+        return Some(event::finish(event::with_cluster(topic.event(
+            occasion,
+            now,
+            &summary,
+            shell::quorate("status"),
+        ))));
     }
     let (severity, every, until_then) = if charter.is_upgrade_pending() {
         (Severity::P2, PENDING_EVERY, "nothing is decided, not even a recovery")
@@ -47,7 +52,12 @@ pub(super) fn due(charter: &Charter, own: &Outbox, leads: bool, now: LogTime) ->
     let topic = Topic { origin, name, cluster, since: last.map_or(now, |it| it.since), severity };
     // Another leader's reminder of the same period has the same id, so receivers can drop it.
     let period = format!("{version} {}", now.get() / every.get());
-    Some(event::finish(topic.event((event::ALARM_RAISED, &period), now, &summary, command)))
+    Some(event::finish(event::with_cluster(topic.event(
+        (event::ALARM_RAISED, &period),
+        now,
+        &summary,
+        command,
+    ))))
 }
 
 #[cfg(test)]

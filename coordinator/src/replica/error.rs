@@ -162,7 +162,10 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
 
 fn rule_facts(refused: &RuleRefused, problem: Problem) -> Problem {
     let facts = refused.readable_facts();
+    // Clients branch on these two, so they also stand by themselves.
+    let typed = refused.facts.iter().filter(|(name, _)| matches!(name.as_str(), "state" | "hosts"));
     problem
+        .with_all(typed.cloned())
         .with("rule", &refused.rule)
         .with("cluster", &refused.cluster)
         .with("facts", facts.join(" "))

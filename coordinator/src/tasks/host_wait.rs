@@ -4,7 +4,7 @@
 //! But their gates are waiting, and their data may be intact.
 
 use quorate_attest::{
-    reading::{Cause, ServiceState, Verdict},
+    reading::{Cause, FirstStep, ServiceState, Verdict},
     shell,
 };
 use quorate_proto::pb::v1::{HostReport, HostStatus};
@@ -41,6 +41,7 @@ pub(super) fn explain(mut verdict: Verdict, report: &HostReport, signers: &str) 
             "; to go on without a host that was not recovered alone, {} {signers} each give a permit",
             report.permits_needed
         );
+        verdict.step = Some(FirstStep::PermitHosts);
         verdict.command = Some(shell::quorate("hosts permit").into());
     }
     verdict

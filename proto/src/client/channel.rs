@@ -247,7 +247,13 @@ pub(super) fn root_cause(status: &tonic::Status) -> String {
     }
 }
 
-fn causes(status: &tonic::Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
+/// Returns the kind of the operating system's error behind a failed call, if there is one.
+pub(super) fn os_error(status: &tonic::Status) -> Option<io::ErrorKind> {
+    let mut errors = causes(status).filter_map(|cause| cause.downcast_ref::<io::Error>());
+    errors.find(|error| error.raw_os_error().is_some()).map(io::Error::kind)
+}
+
+pub(super) fn causes(status: &tonic::Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |&cause| cause.source())
 }
 

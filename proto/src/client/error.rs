@@ -2,12 +2,13 @@
 
 use std::error::Error as _;
 use std::fmt;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use thiserror::Error;
 use tonic::{Code, Status};
 
-use super::channel::{Endpoint, never_sent, root_cause};
+use super::channel::{Endpoint, causes, never_sent, os_error, root_cause};
 use crate::error_code::ErrorCode;
 use crate::exit_code::ExitCode;
 use crate::problem::Problem;
@@ -19,9 +20,22 @@ use quorate_platform::resolve;
 pub struct Attempt {
     pub id: u64,
     pub address: String,
+    /// The whole error.
     pub why: String,
+    pub cause: AttemptCause,
     /// Whether it responded, with a retryable error or the leader's id.
     pub answered: bool,
+}
+
+/// The cause of a failed attempt, for a message that names the coordinator already.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum AttemptCause {
+    /// The operating system could not connect, or lost the connection.
+    #[error("{0}")]
+    Os(ErrorKind),
+    /// Any other failure, or the coordinator's own words.
+    #[error("{0}")]
+    Other(String),
 }
 
 /// The last failed attempt at each coordinator that was tried. One that the call's deadline cut short
@@ -45,10 +59,20 @@ impl Attempts {
     }
 
     pub(super) fn note(&mut self, endpoint: &Endpoint, why: String, answered: bool) {
+        self.note_cause(endpoint, (why.clone(), AttemptCause::Other(why)), answered);
+    }
+
+    pub(super) fn note_cause(
+        &mut self,
+        endpoint: &Endpoint,
+        failure: (String, AttemptCause),
+        answered: bool,
+    ) {
         let Endpoint { id, address } = endpoint.clone();
-        let why = resolve::pending(&address).filter(|_| !answered).unwrap_or(why);
+        let pending = resolve::pending(&address).filter(|_| !answered);
+        let (why, cause) = pending.map_or(failure, |why| (why.clone(), AttemptCause::Other(why)));
         self.0.retain(|attempt| attempt.address != address);
-        self.0.push(Attempt { id, address, why, answered });
+        self.0.push(Attempt { id, address, why, cause, answered });
     }
 }
 
@@ -146,6 +170,7 @@ pub(super) enum Verdict {
 
 pub(super) struct RetryCause {
     pub(super) why: String,
+    pub(super) cause: AttemptCause,
     /// The attempt may have taken effect.
     pub(super) unknown: bool,
     /// A coordinator responded; this is not a transport failure.
@@ -174,6 +199,7 @@ pub(super) fn classify(status: Status) -> Verdict {
         let delay = problem.delay();
         return Verdict::Again(RetryCause {
             why: problem.message().to_owned(),
+            cause: AttemptCause::Other(problem.cause().to_owned()),
             unknown,
             answered: true,
             delay,
@@ -193,8 +219,12 @@ pub(super) fn classify(status: Status) -> Verdict {
         | Code::ResourceExhausted
         | Code::DataLoss => {
             let unknown = !never_sent(&status);
+            let why = root_cause(&status);
+            let innermost = causes(&status).last().map(ToString::to_string);
+            let other = AttemptCause::Other(innermost.unwrap_or_else(|| why.clone()));
             Verdict::Again(RetryCause {
-                why: root_cause(&status),
+                why,
+                cause: os_error(&status).map_or(other, AttemptCause::Os),
                 unknown,
                 answered: false,
                 delay: None,

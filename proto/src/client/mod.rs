@@ -38,7 +38,7 @@ pub use channel::{
 };
 pub use check_ins::CheckIns;
 pub use directory::Directory;
-pub use error::{Attempt, Attempts, CallError};
+pub use error::{Attempt, AttemptCause, Attempts, CallError};
 pub use mailbox::grant_topic;
 pub use methods::{Answer, request_id};
 pub use nodes::ADDED_MAX;

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 use super::deadline::Deadline;
 use super::error::{RetryCause, Verdict, classify};
 use super::round::Round;
-use super::{Attempts, CallError, Client, Route};
+use super::{AttemptCause, Attempts, CallError, Client, Route};
 
 /// Redirections to a leader that are followed in a row without a pause.
 const REDIRECTS_MAX: usize = 3;
@@ -142,7 +142,12 @@ impl<'a> Retries<'a> {
                 }
             }
             Verdict::Wait(problem, delay) => {
-                self.attempts.note(&node.endpoint, problem.message().to_owned(), true);
+                let cause = AttemptCause::Other(problem.cause().to_owned());
+                self.attempts.note_cause(
+                    &node.endpoint,
+                    (problem.message().to_owned(), cause),
+                    true,
+                );
                 self.round.failed(at, true);
                 // A refusal that it only passes on is the leader's, and the same everywhere.
                 let is_own = !is_fixed && problem.coordinator() == Some(node.endpoint.id);
@@ -159,11 +164,11 @@ impl<'a> Retries<'a> {
                     (next, pause) = (Some(at), delay);
                 }
             }
-            Verdict::Again(RetryCause { why, unknown: maybe, answered, delay }) => {
+            Verdict::Again(RetryCause { why, cause, unknown: maybe, answered, delay }) => {
                 let keeps_answer =
                     is_cut_short && !answered && self.attempts.has_answer_of(&node.endpoint);
                 if !keeps_answer && (is_fixed || !client.removed.contains(&node.endpoint.id)) {
-                    self.attempts.note(&node.endpoint, why, answered);
+                    self.attempts.note_cause(&node.endpoint, (why, cause), answered);
                 }
                 self.round.failed(at, answered);
                 self.is_in_doubt |= maybe && node.connected.load(Ordering::SeqCst);

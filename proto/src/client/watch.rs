@@ -220,8 +220,8 @@ impl<W: Watched> Watch<W> {
                     attempts.note(&endpoint, format!("names {id} as the leader"), true);
                     round.failed(self.at, true);
                 }
-                Verdict::Again(RetryCause { why, answered, delay, .. }) => {
-                    attempts.note(&endpoint, why, answered);
+                Verdict::Again(RetryCause { why, cause, answered, delay, .. }) => {
+                    attempts.note_cause(&endpoint, (why, cause), answered);
                     round.failed(self.at, answered);
                     pause = delay.unwrap_or(pause).min(options.backoff_max);
                 }

@@ -41,10 +41,18 @@ impl pb::Preflight {
 }
 
 impl crate::pb::v1::Refusal {
+    /// Returns whether it only waits for an executor's preflight.
+    #[must_use]
+    pub fn is_pending_preflight(&self) -> bool {
+        self.preflight_state() == Some("pending")
+    }
+
     /// Returns whether an executor has reported a preflight that does not permit the decision.
     pub(crate) fn is_failed_preflight(&self) -> bool {
-        let is_reported =
-            |facts: &String| !quorate_attest::wording::is_preflight_pending(&self.rule, facts);
-        self.rule == "preflight" && self.metadata.get("facts").is_some_and(is_reported)
+        self.preflight_state().is_some_and(|state| state != "pending")
+    }
+
+    fn preflight_state(&self) -> Option<&str> {
+        self.metadata.get("state").filter(|_| self.rule == "preflight").map(String::as_str)
     }
 }

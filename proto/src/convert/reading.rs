@@ -1,7 +1,6 @@
 //! The words for verdicts, readings and alarms, shared by `status`, the board and the metrics.
 
-use quorate_attest::reading::{self, Verdict};
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::{self, FirstStep, Verdict};
 
 use crate::pb::v1::{
     AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
@@ -36,14 +35,15 @@ impl ClusterVerdict {
             since: verdict.since.map(Into::into),
             summary: verdict.summary.clone(),
             command: verdict.command.clone().unwrap_or_default(),
+            step: verdict.step.map(|step| step.to_string()).unwrap_or_default(),
             missing: verdict.missing.iter().map(ToString::to_string).collect(),
             unstarted: verdict.unstarted.iter().map(ToString::to_string).collect(),
         }
     }
 
-    /// Returns the step that `command` names.
+    /// Returns the step that `command` runs.
     pub fn first_step(&self) -> Option<FirstStep> {
-        FirstStep::decode(&self.command)
+        self.step.parse().ok()
     }
 
     /// Returns the words that precede the summary: `kv is not serving`.

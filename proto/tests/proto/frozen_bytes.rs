@@ -177,6 +177,7 @@ fn responses_keep_their_bytes() {
                 metadata: [("key".to_owned(), "global".to_owned())].into(),
                 next_allowed: Some(AT),
                 command: "quorate budget show".to_owned(),
+                remedy: 0,
             }],
             decision: Some(decision()),
             applied_index: 99,

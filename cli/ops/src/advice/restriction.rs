@@ -7,7 +7,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::{shell, wording};
+use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     ClusterReading, Decision, DecisionState, Execution, GetStatusResponse, ListDecisionsRequest,
     View,
@@ -48,7 +48,11 @@ pub fn in_context(command: &str, context: Option<&str>) -> String {
         Some(name) if name.starts_with('-') => shell::command([format!("--context={name}")]),
         Some(name) => shell::command(["--context", name]),
     };
-    wording::with_option(command, &option)
+    // In a shell, only arguments follow `--`.
+    match command.split_once(" -- ") {
+        Some((options, arguments)) => format!("{options} {option} -- {arguments}"),
+        None => format!("{command} {option}"),
+    }
 }
 
 /// Returns the restrictions of all clusters, oldest first. Their commands repeat `context`.

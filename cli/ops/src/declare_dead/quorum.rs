@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_platform::{pace, resolve};
-use quorate_proto::client::{Attempt, Attempts, CallError, Endpoint};
+use quorate_proto::client::{Attempt, AttemptCause, Attempts, CallError, Endpoint};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest, GetStatusResponse, RecoveryStage};
 use tokio::task::JoinSet;
@@ -117,12 +117,18 @@ impl Quorum {
 /// Finds out whether a coordinator's port accepts a connection.
 async fn connect(Endpoint { id, address }: Endpoint) -> Attempt {
     let limit = pace::extend(ACCEPT_WITHIN);
-    let (answered, why) = match resolve::timeout(limit, resolve::connect(&address)).await {
-        Ok(Ok(_)) => (true, "it has no quorum".to_owned()),
-        Ok(Err(source)) => (false, format!("cannot connect to {address}: {source}")),
-        Err(_) => (false, format!("{address} did not answer within {} ms", limit.as_millis())),
+    let other = |why: String| (why.clone(), AttemptCause::Other(why));
+    let connected = resolve::timeout(limit, resolve::connect(&address)).await;
+    let answered = matches!(connected, Ok(Ok(_)));
+    let (why, cause) = match connected {
+        Ok(Ok(_)) => other("it has no quorum".to_owned()),
+        Ok(Err(source)) if source.raw_os_error().is_some() => {
+            (format!("cannot connect to {address}: {source}"), AttemptCause::Os(source.kind()))
+        }
+        Ok(Err(source)) => other(format!("cannot connect to {address}: {source}")),
+        Err(_) => other(format!("{address} did not answer within {} ms", limit.as_millis())),
     };
-    Attempt { id, address, why, answered }
+    Attempt { id, address, why, cause, answered }
 }
 
 #[cfg(test)]
@@ -132,8 +138,13 @@ mod tests {
     #[test]
     fn full_disks_are_named_only_if_free_space_would_restore_the_quorum() {
         let answer = |why: &str| {
-            let attempt =
-                Attempt { id: 1, address: String::new(), why: why.to_owned(), answered: true };
+            let attempt = Attempt {
+                id: 1,
+                address: String::new(),
+                why: why.to_owned(),
+                cause: AttemptCause::Other(why.to_owned()),
+                answered: true,
+            };
             let error = CallError::Unreachable { attempts: Attempts(vec![attempt]) };
             (1, why.is_empty().then(GetStatusResponse::default).ok_or(error))
         };

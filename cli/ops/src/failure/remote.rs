@@ -3,9 +3,8 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use quorate_attest::wording;
 use quorate_coordinator::app::suspended::IS_SUSPENDED;
-use quorate_proto::client::{Attempt, Attempts, CallError};
+use quorate_proto::client::{Attempt, AttemptCause, Attempts, CallError};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
 use quorate_proto::problem::Problem;
@@ -75,7 +74,7 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     let (answered, silent): (Vec<_>, Vec<_>) = attempts.0.iter().partition(|one| one.answered);
     let (have, all) = (answered.len(), attempts.0.len());
     let list = |some: &[&Attempt]| {
-        let mut some: Vec<_> = some.iter().map(|one| (one.id, plainly(one))).collect();
+        let mut some: Vec<_> = some.iter().map(|one| (one.id, one.cause.to_string())).collect();
         some.sort();
         some.iter().map(|(id, why)| format!("{id} ({why})")).collect::<Vec<_>>().join(", ")
     };
@@ -139,40 +138,24 @@ fn no_quorum(attempts: &Attempts) -> Failure {
 fn has_running_host(attempt: &Attempt) -> bool {
     let is_local = attempt.address.starts_with("localhost:")
         || attempt.address.parse().is_ok_and(|it: SocketAddr| it.ip().is_loopback());
-    !is_local && plainly(attempt) == ErrorKind::ConnectionRefused.to_string()
-}
-
-/// Returns an attempt's cause without the address and the OS error number.
-fn plainly(attempt: &Attempt) -> String {
-    let why = wording::cause_of_failed_call(&attempt.why, attempt.id, &attempt.address);
-    let mut letters = why.chars();
-    letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
+    !is_local && attempt.cause == AttemptCause::Os(ErrorKind::ConnectionRefused)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn attempt(id: u64, why: &str, answered: bool) -> Attempt {
-        let address = format!("127.0.0.1:77{id:02}");
-        Attempt { id, why: why.replace("ADDRESS", &address), address, answered }
+    fn attempt(id: u64, cause: AttemptCause, answered: bool) -> Attempt {
+        let address = format!("192.0.2.{id}:7700");
+        Attempt { id, why: format!("{address}: {cause}"), cause, address, answered }
     }
 
     #[test]
     fn no_recovery_is_offered_while_most_hosts_are_on() {
-        for (cause, is_offered) in [
-            ("Connection refused (os error 111)", false),
-            ("No route to host (os error 113)", true),
-        ] {
-            let failed = |id| {
-                let address = format!("192.0.2.{id}:7700");
-                Attempt {
-                    id,
-                    why: format!("cannot connect to {address}: {cause}"),
-                    address,
-                    answered: false,
-                }
-            };
+        for (kind, is_offered) in
+            [(ErrorKind::ConnectionRefused, false), (ErrorKind::HostUnreachable, true)]
+        {
+            let failed = |id| attempt(id, AttemptCause::Os(kind), false);
             let help = no_quorum(&Attempts([1, 2, 3].map(failed).into())).help.clone().unwrap();
             assert_eq!(help.contains("recover collect"), is_offered, "{help}");
         }
@@ -180,10 +163,10 @@ mod tests {
 
     #[test]
     fn a_missing_majority_is_counted_and_the_silent_ones_are_named_by_id() {
-        let refused = "cannot connect to ADDRESS: Connection refused (os error 111)";
+        let refused = AttemptCause::Os(ErrorKind::ConnectionRefused);
         let mut attempts = Attempts(vec![
-            attempt(3, refused, false),
-            attempt(1, "no leader is known", true),
+            attempt(3, refused.clone(), false),
+            attempt(1, AttemptCause::Other("no leader is known".to_owned()), true),
             attempt(2, refused, false),
         ]);
         let failure = no_quorum(&attempts);

@@ -3,7 +3,6 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
-use quorate_attest::wording::unattested_hosts;
 use quorate_node::action::{Action, plan_of};
 
 use crate::failure::Failure;
@@ -51,7 +50,9 @@ pub(crate) fn with_hosts_staying_off(proposal: &Proposal, charter: &Charter) -> 
 /// Returns whether it added any.
 pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
     let of = |key| refusal.metadata.get(key).map_or("", String::as_str);
-    let hosts = unattested_hosts(of("rule"), of("facts"));
+    if of("rule") != "former-hosts" {
+        return false;
+    }
     let attested = |host: &str| -> Option<Param> {
         let (member, _) = host.split_once('/')?;
         let mut ended =
@@ -59,7 +60,7 @@ pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
         let how = ended.find(|it| it.value.as_str() == member)?.extra.as_ref()?.as_str();
         format!("{FORMER_PARAM} {host} {how}").parse().ok().filter(|_| how.starts_with("attest:"))
     };
-    let added: Vec<Param> = hosts.into_iter().filter_map(attested).collect();
+    let added: Vec<Param> = of("hosts").split(',').filter_map(attested).collect();
     draft.params.extend_from_slice(&added);
     !added.is_empty()
 }

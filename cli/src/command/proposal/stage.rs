@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::shell;
-use quorate_attest::wording::{Suggestion, is_preflight_pending};
 use quorate_ops::guide::tally::{is_undecided, operators_needed};
 use quorate_proto::pb::v1::{
-    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally, ValidatorRole,
+    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, RemedyKind, Tally,
+    ValidatorRole,
 };
 use tokio::time::Instant;
 
@@ -143,7 +143,9 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     let command = refusal.command.as_str();
     let next = if ends.is_some() && !is_too_late {
         // A wait that ends in time is a safeguard, so no override is suggested for it.
-        if matches!(Suggestion::decode(command), Suggestion::Nothing | Suggestion::Override) {
+        if command.is_empty()
+            || !matches!(refusal.remedy(), RemedyKind::Command | RemedyKind::Advice)
+        {
             let veto = shell::quorate("proposal veto").argument(id).option("--reason", "WHY");
             format!("it goes on by itself; `{veto}` stops it")
         } else {
@@ -160,8 +162,7 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     let key = format!("{} {} {who:?} {next}", refusal.reason, refusal.rule);
     let stage = Stage::keyed(&key, vec![line, format!("    {next}")]);
     // A running agent reports its preflight within moments.
-    let facts = refusal.metadata.get("facts").map_or("", String::as_str);
-    if is_preflight_pending(&refusal.rule, facts) { stage.if_it_lasts() } else { stage }
+    if refusal.is_pending_preflight() { stage.if_it_lasts() } else { stage }
 }
 
 /// Returns the state of a decision and what it waits for, or its outcome with the cause.
@@ -282,6 +283,7 @@ mod tests {
             let refusal = Refusal {
                 next_allowed: Some(in_seconds(ends)),
                 command: "quorate override sign --rule budget".to_owned(),
+                remedy: RemedyKind::Override.into(),
                 ..Refusal::default()
             };
             let held = Proposal { waiting_for: vec![refusal], ..proposal(ProposalState::Approved) };

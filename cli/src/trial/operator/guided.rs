@@ -4,7 +4,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use quorate_attest::wording::FirstStep;
 use quorate_ops::failure::LocalReason;
 use serde::Deserialize;
 
@@ -79,7 +78,7 @@ impl Operator<'_, '_> {
     /// Chooses the route, given the command that the cluster's verdict names. The verdict gets
     /// `patience` to name `declare-dead`.
     pub(super) fn route<'c>(&mut self, command: Option<&'c str>, patience: Duration) -> Route<'c> {
-        match command.filter(|it| FirstStep::decode(it) == Some(FirstStep::DeclareDead)) {
+        match command.filter(|it| it.starts_with("quorate declare-dead")) {
             _ if !self.testbed.is_guided => Route::Manual,
             Some(command) => Route::Guided(command),
             None if self.has_waited("verdict", patience) => Route::Manual,

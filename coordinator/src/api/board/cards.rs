@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use quorate_attest::{
     preflight::{Extent, Loss},
-    shell, wording,
+    shell,
 };
 use quorate_proto::{
     cost::Cost,
@@ -188,10 +188,9 @@ impl ProposalCard {
         };
         let is_live = proposal.leaf_index.is_none();
         let wait = |refusal: &pb::Refusal| Wait {
-            // The time follows as a countdown.
-            message: wording::without_next_allowed(&refusal.message).to_owned(),
+            message: refusal.message.clone(),
             until: Time::of(refusal.next_allowed, now),
-            command: Command::unless_empty("To go ahead", &refusal.command),
+            command: Command::of_refusal(refusal),
         };
         let failed = proposal.preflights.iter().filter(|preflight| !preflight.passed);
         let failed: Vec<_> =

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::FirstStep;
 use quorate_proto::pb::v1 as pb;
 
 use super::{

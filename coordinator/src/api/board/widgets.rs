@@ -2,7 +2,6 @@
 
 use askama::{Template, filters::HtmlSafe};
 use quorate_attest::log_time::LogTime;
-use quorate_attest::wording::Suggestion;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::wkt::{Duration, Timestamp};
 
@@ -128,8 +127,14 @@ impl HtmlSafe for Command {}
 
 impl Command {
     pub(super) fn new(label: impl Into<String>, line: impl Into<String>) -> Self {
-        let line: String = line.into();
-        Self { label: label.into(), is_command: Suggestion::decode(&line).is_command(), line }
+        Self { label: label.into(), is_command: true, line: line.into() }
+    }
+
+    /// Returns the way past a refusal, if it names one.
+    pub(super) fn of_refusal(refusal: &pb::Refusal) -> Option<Self> {
+        let is_command =
+            matches!(refusal.remedy(), pb::RemedyKind::Command | pb::RemedyKind::Override);
+        Some(Self { is_command, ..Self::unless_empty("To go ahead", &refusal.command)? })
     }
 
     /// Returns `None` for the empty line that the API sends where there is no command.
@@ -221,13 +226,7 @@ impl Facts {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::shell;
-
     use super::*;
-
-    fn can_be_copied(line: impl Into<String>) -> bool {
-        Command::new("To go ahead", line).render().unwrap().contains("data-copy")
-    }
 
     #[test]
     fn a_short_span_omits_only_a_second_unit_of_zero() {
@@ -238,16 +237,14 @@ mod tests {
 
     #[test]
     fn only_a_whole_command_can_be_copied() {
-        let restart = shell::quorate("restart").argument("n1,n2");
-        assert!(can_be_copied(restart.option("--reason", "it's slow, very; `top` says so")));
-        assert!(can_be_copied("quorate override sign --rule floor --print > override.note"));
-        for advice in [
-            "quorate agent run, on the host of n2",
-            "quorate proposal withdraw 9f --reason 'larger loss'; then create it again",
-            "quorate proposal create declare-dead --cluster kv … --dead n2=attest:HOW",
-            "wait until its start_ms has passed",
-        ] {
-            assert!(!can_be_copied(advice), "{advice}");
+        use pb::RemedyKind::{Advice, Command as Line, Override, Unspecified};
+        for (kind, has_button) in
+            [(Line, true), (Override, true), (Advice, false), (Unspecified, false)]
+        {
+            let command = "quorate agent release".to_owned();
+            let refusal = pb::Refusal { command, remedy: kind.into(), ..Default::default() };
+            let shown = Command::of_refusal(&refusal).unwrap().render().unwrap();
+            assert_eq!(shown.contains("data-copy"), has_button, "{kind:?}");
         }
     }
 }

@@ -101,7 +101,15 @@ pub(crate) fn basic_tally(tally: &Tally) -> pb::Tally {
 
 /// Converts the blockers of a decision.
 pub(crate) fn refusals(waiting: &[Rejection], now: LogTime) -> Vec<pb::Refusal> {
-    waiting.iter().map(|reason| pb::Refusal::from(&error::problem(reason, now))).collect()
+    let refusal = |reason: &Rejection| {
+        let remedy = if reason.suggests_override() {
+            pb::RemedyKind::Override
+        } else {
+            pb::RemedyKind::Command
+        };
+        pb::Refusal { remedy: remedy.into(), ..pb::Refusal::from(&error::problem(reason, now)) }
+    };
+    waiting.iter().map(refusal).collect()
 }
 
 /// Replaces each refusal's command by the one that works for this proposal as it stands.
@@ -122,6 +130,7 @@ pub(crate) fn fit_commands(
         match open.map(|open| reason.remedy_for(ledger.charter(), open)) {
             Some(Some(command)) if matches!(reason, Rejection::BudgetExhausted { .. }) => {
                 shown.command = command;
+                shown.set_remedy(pb::RemedyKind::Override);
             }
             // A dry run: the proposal that is opened later has another id.
             None if is_override => {

@@ -8,7 +8,6 @@
 use quorate_attest::{
     id::{Digest, Origin},
     ladder::Severity,
-    wording::quotes_command,
 };
 use quorate_core::notify::Event;
 use serde_json::{Value, json};
@@ -108,7 +107,7 @@ fn payload(origin: &Origin, event: &Event) -> Value {
         event.details.iter().map(|(key, text)| (key.clone(), json!(text))).collect();
     details.insert("command".to_owned(), json!(event.command));
     details.insert("id".to_owned(), json!(event.id));
-    let has_command = quotes_command(&event.summary, &event.command);
+    let has_command = event.summary.contains(&format!("`{}`", event.command));
     let run = if has_command { String::new() } else { format!(". Run: {}", event.command) };
     let run = clip(&run, SUMMARY_MAX / 2);
     let summary = clip(event.summary.trim_end_matches('.'), SUMMARY_MAX - run.len()) + &run;

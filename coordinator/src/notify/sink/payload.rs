@@ -85,7 +85,7 @@ mod tests {
         let (origin, name, cluster) = (&origin(), topic.to_owned(), "kv".to_owned());
         let topic = Topic { origin, name, cluster, since: at(0), severity: Severity::P2 };
         let command = shell::quorate("vote approve").argument("9f3c");
-        topic.event((event::VOTE_NEEDED, &""), at(1_500), summary, command)
+        event::with_cluster(topic.event((event::VOTE_NEEDED, &""), at(1_500), summary, command))
     }
 
     fn parse(text: &str) -> Value {

@@ -9,7 +9,6 @@ use quorate_attest::{
     mutant,
     reading::{AlarmKind, Cause},
     remediation::{Class, Kind},
-    wording,
 };
 use quorate_core::{Ledger, notify::Event};
 use quorate_store::LeavesView;
@@ -165,14 +164,14 @@ fn is_near_outage(service: &Service, now: LogTime) -> bool {
     }
 }
 
-/// Puts an event on its cluster's page, if it belongs there.
+/// Puts an event on its cluster's page, if it belongs there. Otherwise it only names its cluster.
 pub(super) fn join(pages: &Pages, event: Event) -> Event {
-    let Some(page) = pages.get(&event.cluster) else { return event };
+    let Some(page) = pages.get(&event.cluster) else { return event::with_cluster(event) };
     let belongs = matches!(topic_kind(&event), "draft" | "proposal" | "action" | "recovery")
         || is_stall(&event);
     // A topic that is still open when the page ends needs an alert of its own.
     if !belongs || (event::is_end(&page.event) && !event::is_end(&event)) {
-        return event;
+        return event::with_cluster(event);
     }
     // These are symptoms of the outage, for which somebody has been paged.
     let is_local =
@@ -182,7 +181,6 @@ pub(super) fn join(pages: &Pages, event: Event) -> Event {
             && is_local
             && detail(&event, "result") != "harmful");
     let asks = if is_symptom { "false" } else { "" };
-    let own = wording::without_cluster(&event.cluster, &event.summary);
     // The verdict trails an effective declaration by some seconds, and would contradict it.
     let has_recovered = event.kind == event::PROPOSAL_CLOSED
         && detail(&event, "kind") == Kind::DeclareDead.as_str()
@@ -192,7 +190,7 @@ pub(super) fn join(pages: &Pages, event: Event) -> Event {
     } else {
         clip(&page.verdict, VERDICT_BYTES_MAX)
     };
-    let summary = format!("{verdict}. Now: {own}");
+    let summary = format!("{verdict}. Now: {}", event.summary);
     let event = Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event };
     with(event, [(OUTAGE, page.event.topic.clone()), (ASKS_PERSON, asks.to_owned())])
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::FirstStep;
 use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
@@ -89,7 +89,7 @@ fn guide(kind: Kind, service: &Service) -> Option<&str> {
     let is_due = (kind == Kind::DeclareDead && service.has_cause(Cause::QuorumLost))
         || (kind == Kind::Readmit && service.has_cause(Cause::MemberMissing));
     let command = service.facts.command.as_str();
-    (is_due && FirstStep::decode(command) == Some(FirstStep::DeclareDead)).then_some(command)
+    (is_due && service.facts.step == Some(FirstStep::DeclareDead)).then_some(command)
 }
 
 /// Returns the other open proposals for the same act.
@@ -373,6 +373,7 @@ mod tests {
         ] {
             let mut service = Scene::new(Condition::Down, 0).service;
             (service.facts.cause, service.facts.command) = (cause.to_string(), command.to_owned());
+            service.facts.step = service.facts.step.filter(|_| command == GUIDE);
             assert_eq!(guide(kind, &service), is_named.then_some(GUIDE), "{kind} {cause}");
         }
     }

@@ -16,7 +16,7 @@ mod watched;
 mod wrong_data;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::wording::FirstStep;
+use quorate_attest::reading::FirstStep;
 
 use super::member::Member;
 use super::reason::{Reason, Situation};

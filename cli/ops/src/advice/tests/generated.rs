@@ -4,8 +4,8 @@
 //! checks use only that truth, never the planner's view of it. A failure prints the state.
 
 use fastrand::Rng;
+use quorate_attest::reading::FirstStep;
 use quorate_attest::start::StartKind;
-use quorate_attest::wording::FirstStep;
 use quorate_proto::planner::{Operation, When, plan};
 
 use super::scene::Scene;

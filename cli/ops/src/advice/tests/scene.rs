@@ -234,7 +234,7 @@ fn propose(answers: &mut Answers, mut proposal: Proposal, words: &[&str]) {
                 proposal.waiting_for.push(Refusal { rule, ..Refusal::default() });
             }
             "refused" => {
-                let metadata = [("facts".to_owned(), "state=failed".to_owned())].into();
+                let metadata = [("state".to_owned(), "failed".to_owned())].into();
                 proposal.waiting_for.push(Refusal {
                     rule: "preflight".to_owned(),
                     metadata,

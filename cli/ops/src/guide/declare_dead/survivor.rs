@@ -250,7 +250,8 @@ mod tests {
         let help =
             |failure| advise(failure, Path::new("c.toml"), Path::new("out")).help.take().unwrap();
         let why = "No space left on device".to_owned();
-        let attempt = Attempt { id: 1, address: String::new(), why, answered: true };
+        let cause = quorate_proto::client::AttemptCause::Other(why.clone());
+        let attempt = Attempt { id: 1, address: String::new(), why, cause, answered: true };
         let error = CallError::Unreachable { attempts: Attempts(vec![attempt]) };
         let full = help(Quorum::check_disks(&[(1, Err(error))]).unwrap_err());
         assert!(full.starts_with("free space") && !full.contains("recover"), "{full}");

@@ -13,7 +13,6 @@ use quorate_attest::id::{
 };
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, LeafIndex, Sequence};
-use quorate_attest::wording::NEXT_ALLOWED;
 
 use crate::message::budget_key::BudgetKey;
 use crate::message::command::MachineVersion;
@@ -332,7 +331,7 @@ fn window(now: LogTime, from: LogTime, until: LogTime) -> String {
 fn next(time: Option<&LogTime>) -> String {
     // The maximum time means that only an operator can end it.
     let time = time.filter(|time| **time < LogTime::MAX).map(|time| time.utc());
-    maybe(NEXT_ALLOWED, time.as_ref())
+    maybe("; next allowed ", time.as_ref())
 }
 
 fn maybe<V: std::fmt::Display>(words: &str, value: Option<&V>) -> String {

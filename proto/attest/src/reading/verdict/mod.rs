@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use self::describe::{because, clause, names};
 use self::outage::{Outage, exceeded};
+pub use self::step::FirstStep;
 use super::health::cause;
 use super::report::{ClusterReport, Condition, HaltReport, MemberReport, Seat, votes};
 use super::{ClusterReadings, Role};
@@ -18,7 +19,6 @@ use crate::id::{MemberId, Word};
 use crate::log_time::{LogTime, Span};
 use crate::start::StartKind;
 use crate::text::words;
-use crate::wording::FirstStep;
 
 /// A writer that was replaced notices that within this time.
 const HANDOVER: Span = Span::from_secs(3);
@@ -109,6 +109,8 @@ pub struct Verdict {
     pub summary: String,
     /// The next step, quoted for a POSIX shell.
     pub command: Option<String>,
+    /// The step that `command` runs. The end of a halt is none of them.
+    pub step: Option<FirstStep>,
     /// The members that do not do their part.
     pub missing: Vec<MemberId>,
     /// Those of them that await their first start.
@@ -143,7 +145,10 @@ impl ClusterReport {
         let mut verdict = self.counted_by(&roster).judge();
         for difference in describe::differences(&roster) {
             verdict.summary += &format!("; {difference}");
-            verdict.command.get_or_insert_with(|| FirstStep::Status.command(&self.cluster));
+            if verdict.command.is_none() {
+                verdict.step = Some(FirstStep::Status);
+                verdict.command = Some(FirstStep::Status.command(&self.cluster));
+            }
         }
         let unlisted = self.members.iter().filter(|one| roster.removed.contains(&one.name));
         for remark in self.describe(unlisted).into_iter().chain(describe::arbiters(&roster)) {
@@ -215,6 +220,7 @@ impl ClusterReport {
             cause: Some(cause),
             since,
             command,
+            step: Some(step),
             missing,
             unstarted,
             ..self.serving(summary)
@@ -226,12 +232,14 @@ impl ClusterReport {
         let member_causes = BTreeSet::from_iter(troubles.map(|trouble| trouble.cause.clone()));
         let concerns =
             self.members.iter().filter_map(|one| Some((one.name.to_string(), self.concern(one)?)));
+        let step = (!member_causes.is_empty()).then_some(FirstStep::Status);
         Verdict {
             state: ServiceState::Serving,
             cause: None,
             since: None,
             summary,
-            command: (!member_causes.is_empty()).then(|| FirstStep::Status.command(&self.cluster)),
+            command: step.map(|step| step.command(&self.cluster)),
+            step,
             missing: Vec::new(),
             unstarted: Vec::new(),
             unlisted: Vec::new(),
@@ -255,7 +263,7 @@ impl ClusterReport {
     fn halted(&self, state: ServiceState, halt: &HaltReport, since: Option<LogTime>) -> Verdict {
         let verdict =
             self.conclude((state, Cause::Halted), since, halt.summary.clone(), FirstStep::Status);
-        Verdict { command: halt.command.clone(), ..verdict }
+        Verdict { command: halt.command.clone(), step: None, ..verdict }
     }
 
     fn missing(&self) -> impl Iterator<Item = &MemberReport> {

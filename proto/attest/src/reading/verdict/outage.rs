@@ -1,13 +1,13 @@
 //! Finds out whether a write can commit, and if not, since when.
 
 use super::Cause;
+use super::FirstStep;
 use super::describe::{because, clause};
 use crate::id::MemberId;
 use crate::log_time::{LogTime, Span};
 use crate::reading::health::cause;
 use crate::reading::report::{ClusterReport, Condition, MemberReport, Seat, votes};
 use crate::reading::{AlarmKind, FRESH, ReadingNote, Role};
-use crate::wording::FirstStep;
 
 impl Cause {
     /// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.

@@ -1,9 +1,51 @@
 //! The command that a verdict names. It is the least harmful one that may help (*least-harm*).
 
+use crate::id::ClusterId;
 use crate::mutant;
 use crate::reading::health::cause;
 use crate::reading::report::{ClusterReport, Condition, MemberReport, Seat, votes};
-use crate::wording::FirstStep;
+use crate::shell;
+use crate::text::words;
+
+/// The first thing for an operator to run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FirstStep {
+    /// Read the plan in `status`.
+    Status,
+    /// Look for the cause with `doctor`.
+    Doctor,
+    /// Let `declare-dead` lead through the declaration and the regrowth.
+    DeclareDead,
+    /// Give the cluster its first start, or a cold start.
+    Start,
+    /// End a stall by a view change.
+    ViewChange,
+    /// Let shared hosts go on without a missing one.
+    PermitHosts,
+}
+
+words!(FirstStep {
+    Status => "status",
+    Doctor => "doctor",
+    DeclareDead => "declare-dead",
+    Start => "start",
+    ViewChange => "view-change",
+    PermitHosts => "permit-hosts",
+});
+
+impl FirstStep {
+    /// Returns the command line for `cluster`.
+    pub fn command(self, cluster: &ClusterId) -> String {
+        String::from(match self {
+            Self::Status => shell::quorate("status"),
+            Self::Doctor => shell::quorate("doctor"),
+            Self::DeclareDead => shell::quorate("declare-dead").argument(cluster),
+            Self::Start => shell::quorate("system start").option("--cluster", cluster),
+            Self::ViewChange => shell::quorate("view-change").option("--cluster", cluster),
+            Self::PermitHosts => shell::quorate("hosts permit"),
+        })
+    }
+}
 
 impl ClusterReport {
     /// Returns the command that leads through a declaration and the regrowth, or else shows the plan.
@@ -48,6 +90,25 @@ impl ClusterReport {
             FirstStep::Start
         } else {
             FirstStep::Status
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_of_a_verdict_are_frozen() {
+        for (step, command) in [
+            (FirstStep::Status, "quorate status"),
+            (FirstStep::Doctor, "quorate doctor"),
+            (FirstStep::DeclareDead, "quorate declare-dead kv"),
+            (FirstStep::Start, "quorate system start --cluster kv"),
+            (FirstStep::ViewChange, "quorate view-change --cluster kv"),
+            (FirstStep::PermitHosts, "quorate hosts permit"),
+        ] {
+            assert_eq!(step.command(&"kv".parse().unwrap()), command);
         }
     }
 }
