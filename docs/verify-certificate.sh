@@ -22,6 +22,7 @@ trap 'rm -rf "$work"' EXIT
 
 refuse() { printf 'REFUSED  %s\n' "$*" >&2; exit 3; }
 passed() { printf '%-9s%s\n' ok "$*"; }
+unchecked() { printf '%-9s%s\n' skipped "threshold      $*: run \`quorate log verify\`"; }
 
 # --- bytes as upper-case hexadecimal, because a shell variable holds no zero byte ---------------------
 to_hex() { basenc --base16 --wrap=0; }
@@ -88,6 +89,12 @@ printf '%s\n' "${charter_text[@]}" > "$work/charter"
 charter_id=sha256:$(lower "$(sha256_hex < "$work/charter")")
 origin=$(value_of origin "${charter_text[@]}")
 [ "${checkpoint[0]}" = "$origin" ] || refuse "the checkpoint is of ${checkpoint[0]}, the charter of $origin"
+version=1
+for line in "${charter_text[@]}"; do
+  [[ ! $line =~ ^rule\ \*\ version\ ([0-9]{1,9})$ ]] || version=${BASH_REMATCH[1]}
+done
+# Later rules may count in another way.
+[ "$version" -le 5 ] || refuse "the charter has rules version $version; take the script of that release"
 passed "charter        $charter_id"
 
 # --- 2. signatures: one line per known key ------------------------------------------------------------
@@ -134,7 +141,7 @@ count_signers() {
 }
 
 # Parties and keys that may only vote exist from rules version 4.
-has_rule() { grep -qxF 'rule * version 4' "$work/charter" && grep -qxF "rule * $1" "$work/charter"; }
+has_rule() { [ "$version" -ge 4 ] && grep -qxF "rule * $1" "$work/charter"; }
 
 # Prints those of these lines of the charter that are of operators with full rights.
 full_operators() {
@@ -274,6 +281,11 @@ if has_rule 'parties on'; then
   ! grep -qxF -- "$(owner_of_local_action)" "$work/parties" || quorum=$((faults + 1))
   [ "$approving" -ge "$quorum" ] || refuse "only $approving of $parties parties approved, it takes $quorum"
   passed "parties        $approving of $parties approved, needed $quorum"
+  unchecked 'whether enough of these keys are operators'
+else
+  # The threshold depends on the log: the agents of members that are declared dead do not count.
+  people=$(printf '%s\n' "${signed[@]+"${signed[@]}"}" | grep -c '^operator ' || true)
+  unchecked "whether $people operators and $((signers - people)) agents are enough"
 fi
 counter=${origin##*/}
 passed "decision       token ${counter%%-*}.$(value_of number "${decision[@]}")," \

@@ -41,9 +41,12 @@ fn a_good_certificate_is_accepted_with_names() {
     let output = check(&example("decision.tlog-proof"), &example("charter.leaf"));
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    for line in
-        ["cosignatures   3, needed 3", "inclusion      leaf 1 of 3", "votes          5 validators"]
-    {
+    for line in [
+        "cosignatures   3, needed 3",
+        "inclusion      leaf 1 of 3",
+        "votes          5 validators",
+        "agents are enough: run `quorate log verify`",
+    ] {
         assert!(text.contains(line), "{line} is missing in:\n{text}");
     }
 }

@@ -1,5 +1,8 @@
 //! Charters with parties, and keys that may only vote: what every verifier of the log refuses.
 
+use std::path::Path;
+use std::{fs, process};
+
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::charter::{Charter, OperatorLine, Version};
 use quorate_attest::export::{ExportVerifier, Root};
@@ -211,6 +214,32 @@ fn a_pause_binds_with_two_parties_and_ends_with_an_expulsion() {
     next.set_party_of_coordinator(4, &"site-b".parse().unwrap());
     world.append(&Leaf::Charter(signed(next, &OPERATORS))).unwrap();
     assert_eq!(world.history.pauses(world.now).count(), 2, "those of ana and amy");
+}
+
+#[test]
+fn the_shell_script_counts_parties_under_the_newest_rules() {
+    let mut charter = four();
+    charter.set_version(Version::LATEST);
+    let mut world = World::with(charter);
+    let ban = ban(&mut world);
+    let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("shell-{}", process::id()));
+    fs::create_dir_all(&folder).unwrap();
+    fs::write(folder.join("charter"), &world.leaves[0]).unwrap();
+    for (by, code, words) in [
+        ([AMY, "agent/neo-2", BOT], 0, "3 of 4 approved, needed 3"),
+        ([AMY, "agent/neo-1", BEN], 3, "only 2 of 4 parties approved"),
+    ] {
+        let leaves =
+            [world.leaves[0].clone(), Leaf::Decision(world.decision(&ban, &by)).to_bytes()];
+        fs::write(folder.join("proof"), world.certificate_of(&leaves, 1, &[1, 2, 3])).unwrap();
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/verify-certificate.sh");
+        let mut shell = process::Command::new("bash");
+        let output =
+            shell.args([script, "proof", "charter"]).current_dir(&folder).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(code) && said.contains(words), "{said}");
+    }
+    fs::remove_dir_all(folder).unwrap();
 }
 
 #[test]
