@@ -137,13 +137,12 @@ fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
         Some(Role::Writer) => MemberRole::Writer,
         Some(Role::Follower) => MemberRole::Follower,
         Some(Role::NotApplicable) => MemberRole::None,
-        Some(_) | None => MemberRole::Unspecified,
+        None => MemberRole::Unspecified,
     };
     let source = match note.source {
         Source::Running => ReadingSource::Running,
         Source::Disk => ReadingSource::Disk,
         Source::Memory => ReadingSource::Memory,
-        _ => ReadingSource::Unspecified,
     };
     let is_fresh = note.is_fresh(now);
     // The signed sentence says that a reading is under way, which may still await a request.

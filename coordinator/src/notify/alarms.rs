@@ -84,7 +84,6 @@ pub(crate) fn describe(
             " Check whether it has just restarted; if not, find the second node with its key and stop it.",
         ),
         (AlarmKind::DoubleProposal, false) => (Severity::P3, "has sent a double proposal", ""),
-        _ => (Severity::P2, "needs attention", ""),
     };
     let subject = if alarm.subject == AlarmSubject::Cluster {
         "the cluster".to_owned()

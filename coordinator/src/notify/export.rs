@@ -24,6 +24,7 @@ const FILE_KEYS: [&str; 7] = [
 /// `quorate-sinks/v1`.
 #[derive(Serialize, Deserialize)]
 pub struct SinksCopy {
+    /// [`Self::FORMAT`].
     pub format: String,
     /// The tables of [`Self::TABLES`]. They name only files of `files`.
     pub tables: Map<String, Value>,
@@ -32,7 +33,9 @@ pub struct SinksCopy {
 }
 
 impl SinksCopy {
+    /// The name of the format.
     pub const FORMAT: &'static str = "quorate-sinks/v1";
+    /// The tables of a coordinator's configuration that a copy may hold.
     pub const TABLES: [&'static str; 2] = ["notify", "alertmanager"];
 
     /// Returns whether a copy can have a file of this name. None replaces a coordinator's own keys.

@@ -7,7 +7,7 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     mutant,
     reading::{
-        Cause, ClusterReport, Concern, MemberReport, ServiceState, Source, Verdict,
+        Cause, ClusterReport, Concern, FirstStep, MemberReport, ServiceState, Source, Verdict,
         health::cause::{GATE_CLOSED, PLANNED_HALT},
     },
     shell,

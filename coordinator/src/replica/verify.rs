@@ -6,7 +6,7 @@ use metrics::counter;
 use quorate_attest::{
     agent_statement::{Claim, Observe, Report},
     charter::{Charter, CharterError},
-    id::{ClusterId, KeyName, Origin, Sentence},
+    id::{ClusterId, KeyName, Origin},
     key::{KeyError, VerifierKey},
     note::{KeyRing, NoteError, SignatureLine},
     number::Epoch,

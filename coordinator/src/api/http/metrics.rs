@@ -106,7 +106,7 @@ fn record_agents(machine: &Machine, presence: Option<&Presence>) {
     for agent in machine.state().ledger().iter().flat_map(|ledger| &ledger.charter().agent) {
         let name = agent.key.name();
         let observed = machine.state().observations().latest(name).map(|seen| seen.observed);
-        let checked_in = presence.and_then(|presence| presence.liveness(name, false).1);
+        let checked_in = presence.and_then(|presence| presence.liveness(name).1);
         let labels = [
             ("agent", name.to_string()),
             ("cluster", agent.cluster.to_string()),
