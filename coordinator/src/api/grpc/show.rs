@@ -104,6 +104,8 @@ pub(crate) fn refusals(waiting: &[Rejection], now: LogTime) -> Vec<pb::Refusal> 
     let refusal = |reason: &Rejection| {
         let remedy = if reason.suggests_override() {
             pb::RemedyKind::Override
+        } else if reason.suggests_advice() {
+            pb::RemedyKind::Advice
         } else {
             pb::RemedyKind::Command
         };

@@ -168,19 +168,33 @@ impl Rejection {
     pub fn suggests_override(&self) -> bool {
         matches!(self, Self::Rule(refused) if matches!(refused.remedy(), Some(Remedy::Override(_))))
     }
+
+    /// Returns whether the remedy is a sentence, which no shell can run.
+    #[must_use]
+    pub fn suggests_advice(&self) -> bool {
+        matches!(self, Self::Rule(refused) if matches!(refused.remedy(), Some(Remedy::Advice(_))))
+    }
 }
 
 /// The next step after a rule's refusal.
 enum Remedy {
     /// The command that overrides the rule.
     Override(String),
-    /// Any other command or advice.
-    Other(String),
+    /// Any other command that runs as it stands.
+    Command(String),
+    /// A sentence.
+    Advice(String),
+}
+
+impl From<shell::Command> for Remedy {
+    fn from(command: shell::Command) -> Self {
+        Self::Command(command.into())
+    }
 }
 
 impl Remedy {
     fn into_text(self) -> String {
-        let (Self::Override(text) | Self::Other(text)) = self;
+        let (Self::Override(text) | Self::Command(text) | Self::Advice(text)) = self;
         text
     }
 }
@@ -260,42 +274,42 @@ impl RuleRefused {
             let close = shell::quorate("incident close").argument(self.fact("incident")?);
             let close = close.option("--cluster", &self.cluster).option("--reason", "WHY");
             let open = self.fact("open")?.split(',');
-            return Some(Remedy::Other(
-                open.fold(close, |close, check| close.option("--sign-off", check)).into(),
-            ));
+            return Some(open.fold(close, |close, check| close.option("--sign-off", check)).into());
         }
         if let Some(hosts) = self.fact("hosts").filter(|_| self.rule.as_str() == "former-hosts") {
             let option = |host| format!("--param 'former={host} attest:powered-off'");
             let options = hosts.split(',').map(option).collect::<Vec<_>>().join(" ");
-            return Some(Remedy::Other(format!(
+            return Some(Remedy::Advice(format!(
                 "make sure that these replaced hosts are off, and propose it again with {options}"
             )));
         }
         let proposal = self.proposal?;
-        let text = match self.rule.as_str() {
+        let remedy = match self.rule.as_str() {
             "cluster-start" => {
                 shell::quorate("system start").option("--cluster", &self.cluster).into()
             }
-            "peer-minimum" => self.more_peers(proposal)?,
-            "watched" => self.arm_or_attest()?,
-            "stop-proven" => self.stop_or_attest(),
+            "peer-minimum" => Remedy::Advice(self.more_peers(proposal)?),
+            "watched" => Remedy::Advice(self.arm_or_attest()?),
+            "stop-proven" => Remedy::Advice(self.stop_or_attest()),
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");
-                format!(
+                Remedy::Advice(format!(
                     "on the host of {who}, run `systemctl start quorate-agent` (without systemd, \
                      `quorate agent run`); if it runs, `quorate doctor` checks its clock; \
                      if that host is lost, propose the action again with another \
                      --executor, or replace the host with `{}`",
                     rejoin_command(who)
-                )
+                ))
             }
             "partition-not-death" if self.fact("seen_up_by").is_some() => {
                 let who = self.fact("who").unwrap_or("the member");
-                format!("quorate agent hold --reason WHY, on the old host of {who}")
+                Remedy::Advice(format!("quorate agent hold --reason WHY, on the old host of {who}"))
             }
             "partition-not-death" if self.fact("left_out_by").is_some() => {
                 let agent = self.fact("left_out_by").unwrap_or("the agent");
-                format!("replace the program of {agent} with this release, and restart it")
+                Remedy::Advice(format!(
+                    "replace the program of {agent} with this release, and restart it"
+                ))
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
@@ -306,17 +320,21 @@ impl RuleRefused {
                 match self.fact("after") {
                     Some("ban-peer") => propose("unban-peer"),
                     Some("isolate-member") => propose("unisolate-member"),
-                    Some("halt") => "quorate proposal create resume, on what was halted".to_owned(),
-                    Some("hold") => format!("quorate agent release, on the host of {target}"),
+                    Some("halt") => Remedy::Advice(
+                        "quorate proposal create resume, on what was halted".to_owned(),
+                    ),
+                    Some("hold") => {
+                        Remedy::Advice(format!("quorate agent release, on the host of {target}"))
+                    }
                     _ => reset_command(target, &self.cluster).into(),
                 }
             }
-            "settlement" => "quorate recover settle".to_owned(),
+            "settlement" => shell::quorate("recover settle").into(),
             "planned" | "back-off" => shell::quorate("vote approve").argument(proposal).into(),
             "starting" => {
                 let restart = shell::quorate("restart").argument(self.fact("who")?);
                 let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");
-                format!("wait until its start_ms has passed, or run `{restart}`")
+                Remedy::Advice(format!("wait until its start_ms has passed, or run `{restart}`"))
             }
             "rejected-by-operators" => shell::quorate("proposal show").argument(proposal).into(),
             "operators-first" => {
@@ -324,11 +342,11 @@ impl RuleRefused {
             }
             PREFLIGHT_RULE => {
                 let (state, loss) = (self.fact("state"), self.fact("loss"));
-                preflight_remedy(proposal, state, loss)
+                Remedy::Advice(preflight_remedy(proposal, state, loss))
             }
             "held" => {
                 let who = self.fact("who").unwrap_or("its member");
-                format!("quorate agent release, on the host of {who}")
+                Remedy::Advice(format!("quorate agent release, on the host of {who}"))
             }
             // These block only proposals that no operator has approved.
             "storm" | "hold" if self.lifted_by != Lift::Nothing => {
@@ -336,13 +354,13 @@ impl RuleRefused {
             }
             rule => match self.lifted_by {
                 Lift::Override(operators) => {
-                    return Some(Remedy::Override(override_command(rule, proposal, operators)));
+                    Remedy::Override(override_command(rule, proposal, operators))
                 }
                 Lift::Acknowledgement => ack_command(proposal).into(),
                 Lift::Nothing => return None,
             },
         };
-        Some(Remedy::Other(text))
+        Some(remedy)
     }
 
     fn fact(&self, wanted: &str) -> Option<&str> {
