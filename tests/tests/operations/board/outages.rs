@@ -12,7 +12,7 @@ use super::{Site, assert_has, id};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs chromium"]
 async fn the_board_stays_useful_and_verified_through_outages() {
-    let mut site = Site::start(Options { rules: Version::V1, ..Options::of(3) }).await;
+    let mut site = Site::start(Options { rules: Version::V4, ..Options::of(3) }).await;
     let listen = format!("127.0.0.1:{}", ports::block(1));
     let (mut board, mut browser) = (site.board(&["--listen", &listen]), site.browser());
     let confirm = format!("--confirm={}", site.deployment.network);
@@ -20,16 +20,11 @@ async fn the_board_stays_useful_and_verified_through_outages() {
     browser.eval(
         "window.ids = []; document.body.addEventListener('entry', (it) => ids.push(it.detail))",
     );
-    // Version 1 needs all three operators.
-    let first = site.propose("service:s1", "maintenance");
-    for operator in ["o2", "o3"] {
-        site.run(operator, &format!("vote approve {first} --confirm"));
-    }
-    site.await_outcome(1);
+    site.halt(1);
     assert_eq!(browser.badge(&site.cluster, "1.1"), "verified");
     browser.wait("ids.length === 2");
 
-    // The stream is cut while the charter is raised to version 2, and a decision follows.
+    // The stream is cut while the charter is raised to the newest rules, and a decision follows.
     drop(board);
     browser.wait_for_text(&id("connection"), "No coordinator answers");
     assert_has(&browser.text(&id("decision")), &["halt service:s1"]);
