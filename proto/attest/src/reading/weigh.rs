@@ -48,12 +48,6 @@ pub fn surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: boo
     declaration((&[], &others), (survivor, true, is_left_behind), &kept, all)
 }
 
-/// Returns the loss of going on from the last reading of `survivor`, without all other members.
-#[must_use]
-pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Loss {
-    surviving(all, survivor, is_left_behind).loss
-}
-
 /// Weighs a declaration whose `survivor` goes on from `kept`, which may be its own data.
 pub fn declaration(
     (params, ended): (&[Param], &[MemberId]),
