@@ -22,7 +22,7 @@ pub mod signer;
 pub mod storage;
 pub mod tasks;
 pub mod telemetry;
-pub mod transport;
+mod transport;
 
 pub use app::{Coordinator, Running, StartError};
 pub use runtime::config::Config;

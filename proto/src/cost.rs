@@ -265,7 +265,7 @@ fn amount(count: u64, unit: Option<&str>) -> String {
 
 /// Describes a measured loss.
 #[must_use]
-pub fn loss_in_words(loss: Loss, unit: Option<&str>) -> String {
+pub(crate) fn loss_in_words(loss: Loss, unit: Option<&str>) -> String {
     let behind = format!(
         "{loss}: DATA WOULD BE LOST. What is kept is {} behind the highest known position",
         amount(loss.known, unit)

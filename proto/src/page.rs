@@ -6,7 +6,7 @@ use crate::error_code::ErrorCode;
 use crate::problem::Problem;
 
 /// The default page size.
-pub const SIZE_DEFAULT: usize = 50;
+pub(crate) const SIZE_DEFAULT: usize = 50;
 
 /// The maximum page size.
 pub const SIZE_MAX: usize = 1_000;

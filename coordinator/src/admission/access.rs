@@ -41,7 +41,7 @@ impl Caller {
     }
 
     /// Returns whether the certificate is a coordinator's, of whatever network.
-    pub fn is_coordinator(&self) -> bool {
+    pub(crate) fn is_coordinator(&self) -> bool {
         matches!(self, Self::Known(identity) if identity.role() == Coordinator)
     }
 
@@ -188,7 +188,7 @@ fn row(path: &str) -> Option<&'static (&'static str, Admits, Lane)> {
 }
 
 /// Returns the table's path for use as a metric label, so that callers cannot create label values.
-pub fn known_path(path: &str) -> Option<&'static str> {
+pub(crate) fn known_path(path: &str) -> Option<&'static str> {
     row(path).map(|(known, _, _)| *known)
 }
 

@@ -4,6 +4,6 @@ pub mod board;
 pub(crate) mod call_limit;
 pub(crate) mod directory;
 pub mod grpc;
-pub mod http;
+pub(crate) mod http;
 pub(crate) mod local_refusals;
 mod readings;

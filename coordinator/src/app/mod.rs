@@ -16,7 +16,7 @@ mod pulse;
 mod replica;
 mod running;
 mod serve;
-pub mod shutdown;
+pub(crate) mod shutdown;
 pub mod suspended;
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};

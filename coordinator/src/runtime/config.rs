@@ -312,7 +312,7 @@ impl RaftConfig {
     }
 
     /// Returns the minimum election timeout.
-    pub fn election_min(&self) -> Duration {
+    pub(crate) fn election_min(&self) -> Duration {
         Duration::from_millis(self.election_min_ms)
     }
 
@@ -323,7 +323,7 @@ impl RaftConfig {
     }
 
     /// Returns the maximum election timeout.
-    pub fn election_max(&self) -> Duration {
+    pub(crate) fn election_max(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }
 }

@@ -71,7 +71,7 @@ pub(super) fn bounded(items: impl Iterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
 }
 
 /// Offers every outbox to `peer` until `stop`.
-pub async fn offer_to(
+pub(crate) async fn offer_to(
     peer: u64,
     peers: Peers,
     outbox: watch::Receiver<Outbox>,

@@ -137,7 +137,7 @@ impl ReceivedStatements {
     ///
     /// None counts against an abandon: it takes no slot, so no void could resolve a refusal, and
     /// certification would stop. The state machine accepts its withdrawal until it is decided.
-    pub fn vetoes_against(&self, history: &History, decision: &Decision) -> bool {
+    pub(crate) fn vetoes_against(&self, history: &History, decision: &Decision) -> bool {
         let proposal = &decision.proposal;
         let (charter, id) = (charter_of(history, decision), proposal.id());
         let held = self.vetoes.keys().filter(|(vetoed, _)| *vetoed == id);

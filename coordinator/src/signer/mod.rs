@@ -12,12 +12,12 @@ mod cancels;
 mod clocks;
 mod cosign;
 mod dates;
-pub mod exchange;
+pub(crate) mod exchange;
 #[cfg(test)]
 mod fixture;
 pub mod floor;
 mod head_cache;
-pub mod held;
+pub(crate) mod held;
 mod liveness;
 mod progress;
 mod refusals;
@@ -26,7 +26,7 @@ mod review;
 mod shown;
 mod sign;
 mod task;
-pub mod tracker;
+pub(crate) mod tracker;
 pub mod verify;
 mod window;
 
@@ -160,12 +160,12 @@ impl SignerHandle {
     }
 
     /// Keeps a veto, so that no decision against it is cosigned.
-    pub async fn hold_veto(&self, veto: Signed<Veto>) {
+    pub(crate) async fn hold_veto(&self, veto: Signed<Veto>) {
         self.send(Message::Veto(veto)).await;
     }
 
     /// Keeps an observation, so that no decision it contradicts is cosigned.
-    pub async fn hold_observe(&self, observe: Signed<Observe>) {
+    pub(crate) async fn hold_observe(&self, observe: Signed<Observe>) {
         self.send(Message::Observe(observe)).await;
     }
 
@@ -175,23 +175,23 @@ impl SignerHandle {
     }
 
     /// Submits a cosigned head, whose signatures are then verified.
-    pub async fn offer_head(&self, head: CosignedHead) {
+    pub(crate) async fn offer_head(&self, head: CosignedHead) {
         self.send(Message::Head(head)).await;
     }
 
     /// Submits a peer's clock, read after the instant `asked`; 0 if the peer sends none.
-    pub async fn hear_clock(&self, peer: u64, clock_ms: u64, asked: Instant) {
+    pub(crate) async fn hear_clock(&self, peer: u64, clock_ms: u64, asked: Instant) {
         self.send(Message::Clock(peer, ClockReading { clock_ms, asked })).await;
     }
 
     /// Submits refusals, which are then verified.
-    pub async fn offer_refusals(&self, refusals: Vec<Signed<Refusal>>) {
+    pub(crate) async fn offer_refusals(&self, refusals: Vec<Signed<Refusal>>) {
         self.send(Message::Refusals(refusals)).await;
     }
 
     /// Returns the head of a size with all known signatures. Size 0 means the newest certified
     /// head.
-    pub async fn head_at(&self, size: u64) -> Option<CosignedHead> {
+    pub(crate) async fn head_at(&self, size: u64) -> Option<CosignedHead> {
         self.ask(|answer| Message::HeadAt(size, answer)).await.flatten()
     }
 

@@ -40,7 +40,7 @@ impl Tracker {
     }
 
     /// Applies `policy` to heads from `size` on, up to the next known charter.
-    pub fn policy_from(&mut self, size: u64, policy: HeadPolicy) {
+    pub(crate) fn policy_from(&mut self, size: u64, policy: HeadPolicy) {
         self.policies.insert(size, policy);
         // Enough by the charter before it may be too few.
         self.whole = CompleteHead::default();
@@ -52,7 +52,7 @@ impl Tracker {
     }
 
     /// Returns the size of the newest certified head.
-    pub fn certified_size(&self) -> u64 {
+    pub(crate) fn certified_size(&self) -> u64 {
         self.certified.as_ref().map_or(0, |certified| certified.size)
     }
 
@@ -66,7 +66,7 @@ impl Tracker {
     }
 
     /// Returns the size of that head.
-    pub fn newest_size_of(&self, key: &KeyName) -> u64 {
+    pub(crate) fn newest_size_of(&self, key: &KeyName) -> u64 {
         let newest = self.lines.get(key).and_then(|lines| lines.keys().next_back());
         newest.copied().unwrap_or(0)
     }
@@ -77,14 +77,14 @@ impl Tracker {
     }
 
     /// Returns the head of a size with all known signatures, if there are any.
-    pub fn head_at(&self, size: u64) -> Option<CosignedHead> {
+    pub(crate) fn head_at(&self, size: u64) -> Option<CosignedHead> {
         let known: Vec<&VerifiedLine> =
             self.lines.values().filter_map(|lines| lines.get(&size)).collect();
         VerifiedLine::assemble(&known, self.policies.at(size))
     }
 
     /// Returns the sizes above `above` that others than `own` cosigned, with their roots.
-    pub fn wanted_above(&self, above: u64, own: &KeyName) -> BTreeMap<u64, Vec<Hash>> {
+    pub(crate) fn wanted_above(&self, above: u64, own: &KeyName) -> BTreeMap<u64, Vec<Hash>> {
         let mut wanted: BTreeMap<u64, Vec<Hash>> = BTreeMap::new();
         let others = self.lines.iter().filter(|(key, _)| *key != own);
         for (size, line) in others.flat_map(|(_, lines)| lines.range(above.saturating_add(1)..)) {
@@ -94,7 +94,7 @@ impl Tracker {
     }
 
     /// Counts the others than `own` that signed one of these sizes over our tree.
-    pub fn signers_of(
+    pub(crate) fn signers_of(
         &self,
         sizes: RangeInclusive<u64>,
         own: &KeyName,

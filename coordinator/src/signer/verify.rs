@@ -116,7 +116,7 @@ impl Verifier {
     }
 
     /// Decisions at or above `from`, in order.
-    pub fn suspects_from(&self, from: u64) -> impl Iterator<Item = &Uncertified> {
+    pub(crate) fn suspects_from(&self, from: u64) -> impl Iterator<Item = &Uncertified> {
         self.suspects.range(from..).map(|(_, suspect)| suspect)
     }
 
@@ -131,7 +131,7 @@ impl Verifier {
     }
 
     /// Forgets decisions below `size`: they are certified.
-    pub fn settle_below(&mut self, size: u64) {
+    pub(crate) fn settle_below(&mut self, size: u64) {
         self.suspects = self.suspects.split_off(&size);
         self.voids = self.voids.split_off(&size);
         self.cancels.retain(|cancel| cancel.index >= size);
@@ -383,12 +383,12 @@ pub struct Uncertified {
 
 impl Uncertified {
     /// Returns whether a head of `size` holds this decision without its void or abandon.
-    pub fn is_bare_in(&self, size: u64) -> bool {
+    pub(crate) fn is_bare_in(&self, size: u64) -> bool {
         self.index < size && !self.is_resolved_in(size)
     }
 
     /// Returns whether a head of `size` holds what ends this decision without effect.
-    pub fn is_resolved_in(&self, size: u64) -> bool {
+    pub(crate) fn is_resolved_in(&self, size: u64) -> bool {
         [self.voided, self.abandoned].into_iter().flatten().any(|at| at < size)
     }
 

@@ -141,7 +141,7 @@ impl Catalog {
     }
 
     /// Returns when this process learnt of the newest pause of a cluster (or `*`), in milliseconds.
-    pub fn paused_ms(&self, cluster: &str) -> Option<u64> {
+    pub(crate) fn paused_ms(&self, cluster: &str) -> Option<u64> {
         self.index.borrow().paused_ms.get(cluster).copied()
     }
 

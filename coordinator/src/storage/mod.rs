@@ -1,6 +1,6 @@
 //! The data directory: its creation and size, execution records, the decision index, log replay and recovery.
 
-pub mod catalog;
+pub(crate) mod catalog;
 mod create;
 pub mod ignored;
 pub(crate) mod letters;
@@ -12,7 +12,7 @@ pub mod records;
 pub mod recovered;
 pub mod replay;
 pub mod rolled_back;
-pub mod store_watch;
+pub(crate) mod store_watch;
 pub mod survivor;
 pub mod suspension;
 

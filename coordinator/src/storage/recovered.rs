@@ -53,7 +53,7 @@ pub fn incarnation(config: &Config) -> io::Result<Option<Signed<IncarnationState
 }
 
 /// Returns whether an incarnation is committed and [`install`] has not finished.
-pub fn is_interrupted(config: &Config) -> bool {
+pub(crate) fn is_interrupted(config: &Config) -> bool {
     config.data_dir.join(STAGED).exists()
 }
 

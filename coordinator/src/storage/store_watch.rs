@@ -49,7 +49,7 @@ impl StoreWatch {
     ///
     /// # Errors
     /// `STORE_QUOTA`.
-    pub fn admit_new(&self) -> Result<(), Box<Problem>> {
+    pub(crate) fn admit_new(&self) -> Result<(), Box<Problem>> {
         self.admit_beside(0)
     }
 
@@ -58,7 +58,7 @@ impl StoreWatch {
     ///
     /// # Errors
     /// `STORE_QUOTA`.
-    pub fn admit_beside(&self, beside: u64) -> Result<(), Box<Problem>> {
+    pub(crate) fn admit_beside(&self, beside: u64) -> Result<(), Box<Problem>> {
         let StoreUsage { used, quota } = self.usage();
         let used = used.saturating_add(beside);
         if !(StoreUsage { used, quota }).is_exceeded() {

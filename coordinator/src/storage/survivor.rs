@@ -22,7 +22,7 @@ use quorate_store::{Disk, OpenError, offline::Stopped};
 use crate::{runtime::config::Config, signer};
 
 /// The most uncertified leaves that a survey returns. It counts all of them.
-pub const UNCERTIFIED_MAX: usize = 100;
+pub(crate) const UNCERTIFIED_MAX: usize = 100;
 
 /// A stopped coordinator's store, locked while this value lives.
 pub struct Survivor {

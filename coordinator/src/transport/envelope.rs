@@ -9,7 +9,7 @@ use super::peer_clocks::PeerClocks;
 use crate::runtime::clock::Clock;
 
 /// Version of the codec whose bytes travel in a message's body.
-pub const CODEC: u32 = codec::VERSION as u32;
+pub(crate) const CODEC: u32 = codec::VERSION as u32;
 
 /// The reason why a peer's message is refused before openraft sees it.
 #[derive(Debug, thiserror::Error)]
@@ -136,7 +136,11 @@ impl EnvelopeContext {
     }
 
     /// Checks everything of a message but its body, and notes its sender's clock.
-    pub fn check_message(&self, peer: u64, message: &Message) -> Result<(), EnvelopeRefused> {
+    pub(crate) fn check_message(
+        &self,
+        peer: u64,
+        message: &Message,
+    ) -> Result<(), EnvelopeRefused> {
         self.check(peer, &message.origin, message.from, message.to)?;
         self.check_codec(message.codec)?;
         self.clocks.note(peer, message.clock_ms);
@@ -144,7 +148,7 @@ impl EnvelopeContext {
     }
 
     /// Checks an envelope from the authenticated `peer`.
-    pub fn check_envelope(
+    pub(crate) fn check_envelope(
         &self,
         peer: u64,
         envelope: Option<&Envelope>,
@@ -154,7 +158,7 @@ impl EnvelopeContext {
     }
 
     /// Refuses bytes of another codec version.
-    pub fn check_codec(&self, have: u32) -> Result<(), EnvelopeRefused> {
+    pub(crate) fn check_codec(&self, have: u32) -> Result<(), EnvelopeRefused> {
         if have == CODEC { Ok(()) } else { Err(EnvelopeRefused::Codec { have }) }
     }
 

@@ -1,8 +1,8 @@
 //! Connections: accepting them, reaching the other coordinators, and the envelope of peer messages.
 
-pub mod accept;
+pub(crate) mod accept;
 mod deadline;
-pub mod envelope;
-pub mod peer_clocks;
-pub mod peers;
+pub(crate) mod envelope;
+pub(crate) mod peer_clocks;
+pub(crate) mod peers;
 pub(crate) mod tempo;

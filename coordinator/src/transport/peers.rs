@@ -165,7 +165,7 @@ impl Peers {
     }
 
     /// Returns the envelope context.
-    pub fn envelopes(&self) -> &EnvelopeContext {
+    pub(crate) fn envelopes(&self) -> &EnvelopeContext {
         &self.inner.envelopes
     }
 
@@ -190,7 +190,7 @@ impl Peers {
     }
 
     /// Returns the highest term in which `peer` granted us its Raft vote; 0 if none is known.
-    pub fn voted_term(&self, peer: u64) -> u64 {
+    pub(crate) fn voted_term(&self, peer: u64) -> u64 {
         self.read(peer, |peer| peer.voted.load(Ordering::Relaxed)).unwrap_or(0)
     }
 

@@ -197,7 +197,7 @@ impl Client {
 
     /// Calls every coordinator at once, each with its own deadline, and returns every answer by
     /// Raft node id.
-    pub async fn call_each<T, R, F, Fut>(
+    pub(crate) async fn call_each<T, R, F, Fut>(
         &self,
         message: T,
         send: F,

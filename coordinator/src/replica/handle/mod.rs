@@ -299,7 +299,7 @@ impl Handle {
 
     /// Returns whether this disk holds every entry that was applied. `committed` may run ahead of
     /// the local fsync; what is signed must not.
-    pub fn is_flushed(&self) -> bool {
+    pub(crate) fn is_flushed(&self) -> bool {
         let applied = *self.inner.parts.machine.applied().borrow();
         let flushed = self.raft().watch_log_progress().get();
         match flushed.and_then(|point| point.last_log_id) {
@@ -316,7 +316,7 @@ impl Handle {
     }
 
     /// Entries that are committed and not applied here yet.
-    pub fn trails_commit(&self) -> u64 {
+    pub(crate) fn trails_commit(&self) -> u64 {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let committed = metrics.cluster_committed.map_or(0, |log_id| log_id.index);
@@ -330,7 +330,7 @@ impl Handle {
     }
 
     /// Returns the follower that trails least.
-    pub fn most_current_follower(&self) -> Option<u64> {
+    pub(crate) fn most_current_follower(&self) -> Option<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();

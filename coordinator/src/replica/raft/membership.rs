@@ -43,7 +43,7 @@ pub type Roster = BTreeMap<u64, String>;
 
 /// Starts a new quorum with exactly `roster`. On a replica that has a membership already this is a
 /// success: only the first start of a network does anything.
-pub async fn initialize(
+pub(crate) async fn initialize(
     raft: &Raft,
     roster: &Roster,
 ) -> Result<(), RaftError<TypeConfig, InitializeError<TypeConfig>>> {
@@ -64,7 +64,7 @@ pub fn roster(charter: &Charter) -> Roster {
 }
 
 /// Follows the charter while this replica leads, until `stop`. `charters` signals amendments.
-pub async fn reconcile(
+pub(crate) async fn reconcile(
     handle: Handle,
     mut charters: watch::Receiver<u64>,
     stop: CancellationToken,

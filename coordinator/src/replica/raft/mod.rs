@@ -6,16 +6,16 @@
 
 mod heartbeat;
 pub mod membership;
-pub mod network;
+pub(crate) mod network;
 mod piggyback;
-pub mod rollback;
+pub(crate) mod rollback;
 pub(crate) mod roster;
-pub mod server;
-pub mod skew_check;
+pub(crate) mod server;
+pub(crate) mod skew_check;
 mod snapshot;
 pub(crate) mod time_reset;
-pub mod timer;
-pub mod view;
+pub(crate) mod timer;
+pub(crate) mod view;
 
 use std::sync::Arc;
 
@@ -62,7 +62,7 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
 }
 
 /// Raises a fault when the Raft core ends, so that the process does not keep answering without it.
-pub async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
+pub(crate) async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
     let mut metrics = raft.server_metrics();
     let mut leader = None;
     let ended = async {

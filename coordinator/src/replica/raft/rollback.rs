@@ -69,7 +69,7 @@ pub struct RolledBack {
 }
 
 /// Reads the own record, before Raft is built over `store`.
-pub async fn own_record(store: &mut Store) -> std::io::Result<OwnRecord> {
+pub(crate) async fn own_record(store: &mut Store) -> std::io::Result<OwnRecord> {
     let vote = store.log.get_log_reader().await.read_vote().await?;
     let signed = store.sign_once.head().await.map_err(std::io::Error::other)?;
     Ok(OwnRecord {
@@ -80,7 +80,7 @@ pub async fn own_record(store: &mut Store) -> std::io::Result<OwnRecord> {
 }
 
 /// Returns the number of answers required: one, or n − k + 1 if f ≥ 1. A sole coordinator has no peer.
-pub fn answers_needed(charter: &Charter) -> usize {
+pub(crate) fn answers_needed(charter: &Charter) -> usize {
     let n = charter.coordinator.len();
     match charter.faults {
         0 => usize::from(n > 1),

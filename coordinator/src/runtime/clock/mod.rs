@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use self::holdover::Holdover;
 
 /// The most that a log time may be ahead of this clock, in the skew check and before cosigning.
-pub const SKEW_MS_MAX: u64 = 2_000;
+pub(crate) const SKEW_MS_MAX: u64 = 2_000;
 
 /// The smallest valid log time. A clock before it is not set.
 const LOG_TIME_MS_MIN: u64 = 1_000_000_000_000;
@@ -155,7 +155,7 @@ impl Clock {
     }
 
     /// Returns the time in whole seconds, for cosignatures.
-    pub fn cosign_time(&self) -> CosignTime {
+    pub(crate) fn cosign_time(&self) -> CosignTime {
         self.now().to_cosign_time()
     }
 

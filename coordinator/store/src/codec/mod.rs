@@ -23,7 +23,7 @@ pub use crate::types::COMMAND_BYTES_MAX;
 /// The version this binary writes. It reads every version from [`VERSION_MIN`] on.
 pub const VERSION: u8 = 1;
 /// The oldest version this binary still reads.
-pub const VERSION_MIN: u8 = 1;
+pub(crate) const VERSION_MIN: u8 = 1;
 
 /// The largest term, index or node id: 2^63 - 1, so that `+ 1` can never overflow.
 pub const NUMBER_MAX: u64 = i64::MAX as u64;

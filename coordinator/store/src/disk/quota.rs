@@ -14,11 +14,11 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use crate::disk::{Disk, StoreFile};
 
 /// The share of the volume that may be in use before new work is refused, in percent.
-pub const VOLUME_PERCENT_MAX: u64 = 80;
+pub(crate) const VOLUME_PERCENT_MAX: u64 = 80;
 /// The bytes that stay free on the volume even with a configured quota.
-pub const HEADROOM_BYTES: u64 = 256 << 20;
+pub(crate) const HEADROOM_BYTES: u64 = 256 << 20;
 /// The size of the ballast file in bytes.
-pub const BALLAST_BYTES: u64 = 16 << 20;
+pub(crate) const BALLAST_BYTES: u64 = 16 << 20;
 /// The name of the ballast file inside the data directory.
 pub const BALLAST_FILE: &str = "ballast";
 
@@ -82,7 +82,7 @@ impl Quota {
     ///
     /// # Errors
     /// An I/O error. The coordinator can start without ballast.
-    pub fn restore_ballast(&self) -> io::Result<()> {
+    pub(crate) fn restore_ballast(&self) -> io::Result<()> {
         let Some(directory) = &self.directory else { return Ok(()) };
         if directory.join(BALLAST_FILE).try_exists()? || self.measure()?.is_exceeded() {
             return Ok(());

@@ -95,7 +95,7 @@ impl SnapshotData {
     }
 
     /// Returns one row of the state, at most [`ROW_BYTES`]; `None` after the last.
-    pub fn state_row(&self, row: u64) -> Result<Option<Vec<u8>>, Arc<Fault>> {
+    pub(crate) fn state_row(&self, row: u64) -> Result<Option<Vec<u8>>, Arc<Fault>> {
         if row >= rows(self.header.state_bytes) {
             return Ok(None);
         }
