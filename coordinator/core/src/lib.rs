@@ -15,8 +15,8 @@ mod step;
 
 pub use evaluate::cancel::Cancellable;
 pub use ledger::{
-    BARS_PER_CLUSTER, Budgets, Cooldowns, Ledger, LedgerRefused, NumberRefused, Outage, Outages,
-    RateError, Retries, Running, check_numbers,
+    BARS_PER_CLUSTER, Cooldowns, Ledger, LedgerRefused, NumberRefused, Outage, Outages, RateError,
+    Running, check_numbers,
 };
 pub use machine::Machine;
 pub use message::budget_key::BudgetKey;
@@ -32,7 +32,6 @@ pub use rule::roster_known;
 pub use state::bar::Bar;
 pub use state::claim::{Claims, Journal};
 pub use state::inputs::{DecisionInputs, InputsMissing};
-pub use state::refusal::Refusals;
 pub use state::request::{MAX as REQUEST_IDS_MAX, Requests, WINDOW as REQUEST_ID_WINDOW};
 pub use state::snapshot::SnapshotError;
 pub use state::version::Versions;

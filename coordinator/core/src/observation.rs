@@ -237,8 +237,7 @@ impl Observations {
     }
 
     /// Returns when `cluster` was last in a storm.
-    #[must_use]
-    pub fn last_storm(&self, cluster: &ClusterId) -> Option<LogTime> {
+    pub(crate) fn last_storm(&self, cluster: &ClusterId) -> Option<LogTime> {
         self.stormy.get(cluster).copied()
     }
 
@@ -258,8 +257,7 @@ impl Observations {
     }
 
     /// Returns when the member was last seen alive.
-    #[must_use]
-    pub fn silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
+    pub(crate) fn silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
         self.alive.get(&(cluster.clone(), member.clone())).copied()
     }
 

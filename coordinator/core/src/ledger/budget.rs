@@ -41,7 +41,7 @@ pub(crate) struct Payer {
 
 /// The rate limiter state of every key, and the payments of each incident.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Budgets {
+pub(crate) struct Budgets {
     /// One GCRA state per key. A missing entry is a full budget.
     #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     words: Shared<BTreeMap<BudgetKey, u64>>,

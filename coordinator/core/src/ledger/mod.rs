@@ -44,21 +44,19 @@ use quorate_attest::signed::Signatures;
 
 pub use bar::BARS_PER_CLUSTER;
 pub(crate) use bar::{Bars, Question, question};
-pub use budget::Budgets;
 pub use cooldown::Cooldowns;
 pub use gcra::RateError;
 pub use limits::{NumberRefused, check_numbers};
 pub(crate) use limits::{parse_min_healthy, parse_storm};
 pub use outage::{Outage, Outages};
-pub use retry::Retries;
 pub use running::Running;
 
 use crate::encoding::versioned_borsh;
 use crate::message::rejection::Rejection;
-use budget::{Payer, Payment};
+use budget::{Budgets, Payer, Payment};
 use cooldown::Cooldown;
 use limits::{LimitLine, limits, retry_cap};
-use retry::AttemptEnd;
+use retry::{AttemptEnd, Retries};
 pub(crate) use setback::Setbacks;
 
 /// The state that the leaves determine.

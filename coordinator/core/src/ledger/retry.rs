@@ -57,7 +57,7 @@ pub(crate) enum AttemptEnd {
 
 /// The attempts on all targets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Retries {
+pub(crate) struct Retries {
     #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     on: Shared<BTreeMap<(ClusterId, Word), Attempts>>,
 }
@@ -187,12 +187,6 @@ impl Retries {
             cap(cluster).is_some_and(|cap| !attempts.is_cleared(cap.clear, now))
         });
     }
-
-    /// Returns the attempts counted on a target.
-    #[must_use]
-    pub fn attempts(&self, cluster: &ClusterId, target: &Word) -> u64 {
-        self.on.get(&(cluster.clone(), target.clone())).map_or(0, Attempts::total)
-    }
 }
 
 #[cfg(test)]
@@ -226,7 +220,7 @@ mod tests {
         let open = try_one(&mut retries, Kind::Restart, at(11)).unwrap_err();
         assert_eq!(open.next_allowed, Some(at(3_600_010)));
         assert!(try_one(&mut retries, Kind::Restart, at(3_600_010)).is_ok());
-        assert_eq!(retries.attempts(&cluster, &target), 1);
+        assert_eq!(retries.on[&(cluster, target)].total(), 1);
     }
 
     #[test]

@@ -13,20 +13,18 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 
 use crate::ledger::limits::{limits, retry_cap};
-use crate::ledger::{Bars, Cooldowns, Ledger, Outage, Outages, Retries, Running, Setbacks};
+use crate::ledger::{Bars, Cooldowns, Ledger, Outage, Outages, Running, Setbacks};
 use crate::message::outcome::BudgetLeft;
 use crate::message::rejection::Rejection;
 
 impl Ledger {
     /// Returns the budgets and cooldowns that block a new action.
-    #[must_use]
-    pub fn held_by_budget(&self, proposal: &Proposal, now: LogTime) -> Vec<Rejection> {
+    pub(crate) fn held_by_budget(&self, proposal: &Proposal, now: LogTime) -> Vec<Rejection> {
         self.price(proposal, now).err().unwrap_or_default()
     }
 
     /// Returns the remainder of the action's budgets.
-    #[must_use]
-    pub fn budget_left(&self, proposal: &Proposal, now: LogTime) -> Vec<BudgetLeft> {
+    pub(crate) fn budget_left(&self, proposal: &Proposal, now: LogTime) -> Vec<BudgetLeft> {
         if self.is_exempt(proposal) {
             return Vec::new();
         }
@@ -61,8 +59,7 @@ impl Ledger {
     }
 
     /// Returns the breaker, if it is open for this action.
-    #[must_use]
-    pub fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {
+    pub(crate) fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {
         let cap = retry_cap(self.history.charter(), &proposal.cluster);
         let mut cap =
             cap.filter(|_| !self.is_start(proposal) && !self.clears_restarts(proposal, now))?;
@@ -131,8 +128,7 @@ impl Ledger {
     }
 
     /// Returns whether operators lifted a rule for one proposal.
-    #[must_use]
-    pub fn is_overridden(&self, proposal: &ProposalId, rule: &str, now: LogTime) -> bool {
+    pub(crate) fn is_overridden(&self, proposal: &ProposalId, rule: &str, now: LogTime) -> bool {
         let lifts = |found: &Override| {
             found.rule.as_str() == rule || mutant::is("override-lifts-every-rule")
         };
@@ -151,8 +147,7 @@ impl Ledger {
     }
 
     /// Returns when a cluster's last new action was decided.
-    #[must_use]
-    pub fn last_decided(&self, cluster: &ClusterId) -> Option<LogTime> {
+    pub(crate) fn last_decided(&self, cluster: &ClusterId) -> Option<LogTime> {
         self.last_decided.get(cluster).copied()
     }
 
@@ -160,12 +155,6 @@ impl Ledger {
     #[must_use]
     pub fn cooldowns(&self) -> &Cooldowns {
         &self.cooldowns
-    }
-
-    /// Returns the attempts counted per target.
-    #[must_use]
-    pub fn retries(&self) -> &Retries {
-        &self.retries
     }
 
     /// Returns when a taken slot raises the alarm `stuck`: the charter's `rule stuck` after the

@@ -36,11 +36,7 @@ fn line_bytes(name: &KeyName) -> usize {
 /// in a leaf.
 pub(crate) fn check(charter: &Charter, proposal: &Proposal) -> Result<(), Rejection> {
     let version = charter.version();
-    let remedy = if version.limits() != Version::LATEST.limits() {
-        "raise the version with `quorate upgrade`"
-    } else {
-        "shorten the reason, the attestations or the other parameters"
-    };
+    let remedy = "shorten the reason, the attestations or the other parameters";
     let too_large = |why: String| Rejection::Malformed {
         field: "proposal".to_owned(),
         why: format!("{why}, the limit of rules version {version}; {remedy}"),

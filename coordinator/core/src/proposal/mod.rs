@@ -137,8 +137,7 @@ impl OpenProposal {
     }
 
     /// Returns the leaf that proves a key's equivocation.
-    #[must_use]
-    pub fn struck(&self, name: &KeyName) -> Option<LeafIndex> {
+    pub(crate) fn struck(&self, name: &KeyName) -> Option<LeafIndex> {
         self.struck.get(name).copied()
     }
 
@@ -154,8 +153,7 @@ impl OpenProposal {
     }
 
     /// Returns whether any vote is counted.
-    #[must_use]
-    pub fn has_votes(&self) -> bool {
+    pub(crate) fn has_votes(&self) -> bool {
         !self.votes.said().is_empty()
     }
 
@@ -207,16 +205,11 @@ impl BorshDeserialize for CachedProposal {
 
 impl Rejection {
     /// Returns the command that lets the open `proposal` past this refusal.
-    ///
-    /// Under version 1 no override lifts a budget, and none is accepted once there are votes: the
-    /// proposal then has to be withdrawn, opened again, and overridden before the first vote.
     #[must_use]
     pub fn remedy_for(&self, charter: &Charter, proposal: &OpenProposal) -> Option<String> {
-        let id = proposal.id();
-        if charter.is_v2() && matches!(self, Self::BudgetExhausted { .. }) {
-            return Some(override_command("budget", id, charter.operators_needed(1)));
+        if matches!(self, Self::BudgetExhausted { .. }) {
+            return Some(override_command("budget", proposal.id(), charter.operators_needed(1)));
         }
-        let is_too_late = !charter.is_v2() && proposal.has_votes();
-        self.remedy().filter(|_| !(is_too_late && self.suggests_override()))
+        self.remedy()
     }
 }

@@ -55,8 +55,7 @@ impl DecisionInputs {
     }
 
     /// Returns the time of the decision, at which its facts are evaluated.
-    #[must_use]
-    pub fn time(&self) -> LogTime {
+    pub(crate) fn time(&self) -> LogTime {
         self.time
     }
 

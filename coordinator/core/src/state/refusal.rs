@@ -16,7 +16,7 @@ use crate::message::outcome::Novelty;
 
 /// The causes of refusals, by leaf and coordinator, for decisions that still hold their slot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Refusals {
+pub(crate) struct Refusals {
     #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     of: Shared<BTreeMap<LeafIndex, BTreeMap<KeyName, Cause>>>,
 }
@@ -33,8 +33,7 @@ impl Refusals {
     }
 
     /// Returns whether a coordinator refuses.
-    #[must_use]
-    pub fn has(&self, leaf: LeafIndex, by: &KeyName) -> bool {
+    pub(crate) fn has(&self, leaf: LeafIndex, by: &KeyName) -> bool {
         self.of.get(&leaf).is_some_and(|of_leaf| of_leaf.contains_key(by))
     }
 
