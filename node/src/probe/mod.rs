@@ -523,7 +523,7 @@ mod tests {
     const SOON: Duration = Duration::from_millis(300);
 
     async fn listener() -> (TcpListener, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+        let listener = TcpListener::bind(quorate_harness::ports::address()).await.expect("bind");
         let address = listener.local_addr().expect("address").to_string();
         (listener, address)
     }
@@ -571,7 +571,7 @@ mod tests {
         let (listener, address) = listener().await;
         let probe: Probe = format!("tcp://{address}").parse().expect("probe");
         assert_eq!(probe.read(SOON).await, Reading::Up);
-        drop(listener);
+        quorate_harness::ports::close(listener);
         assert_eq!(probe.read(SOON).await, Reading::Down);
     }
 
@@ -581,7 +581,7 @@ mod tests {
         let probe: Probe = format!("http://{address}/health").parse().expect("probe");
         assert_eq!(probe.read(SOON).await, Reading::Unreachable);
         assert!(!probe.listen(SOON).await.1);
-        drop(listener);
+        quorate_harness::ports::close(listener);
         assert_eq!(probe.read(SOON).await, Reading::Down);
     }
 

@@ -173,7 +173,8 @@ mod tests {
 
     #[tokio::test]
     async fn no_command_makes_a_closed_port_look_alive() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener =
+            tokio::net::TcpListener::bind(quorate_harness::ports::address()).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let read = async |text: &str, reaches_a_host, member: &str| {
             let program = Program::new(["/bin/sh", "-c", text]);
@@ -185,7 +186,7 @@ mod tests {
         assert_eq!(read("false", true, "n2").await, Some(Reading::Down));
         assert_eq!(read("false", false, "n2").await, Some(Reading::Up), "it speaks of n1 only");
         assert_eq!(read("quorate-absent", true, "n2").await, None);
-        drop(listener);
+        quorate_harness::ports::close(listener);
         for (reaches_a_host, member) in [(true, "n2"), (false, "n2"), (false, "n1")] {
             assert_eq!(read("true", reaches_a_host, member).await, Some(Reading::Down));
         }

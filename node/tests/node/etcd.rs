@@ -179,8 +179,9 @@ pub(crate) async fn serve_survivor(listener: TcpListener, is_alone: bool) {
 
 /// An address at which nobody listens. It is not on 127.0.0.1, where another test could take its port.
 pub(crate) async fn nowhere() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.254:0").await.expect("a port");
-    listener.local_addr().expect("an address")
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 254], 0).into()).expect("a port");
+    socket.local_addr().expect("an address")
 }
 
 fn adapter(address: SocketAddr) -> EtcdAdapter {

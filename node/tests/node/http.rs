@@ -190,11 +190,9 @@ async fn the_outcome_of_a_hung_server_stays_unknown_until_its_effect_appears() {
 
 #[tokio::test]
 async fn a_refused_connection_is_a_failed_execution() {
-    let gone = TcpListener::bind("127.0.0.1:0").await.expect("bind");
-    let url = format!("http://{}/hook", gone.local_addr().expect("address"));
+    let url = format!("http://{}/hook", quorate_harness::ports::address());
     let (there, _) = server(ServerBehaviour::Honest, false).await;
     let prepared = prepare(&*adapter("http", &there), Kind::Quiesce, "service:a").await;
-    drop(gone);
     for table in ["http", "jsonrpc"] {
         let execution = adapter(table, &url).execute(&prepared, &order(SOON)).await;
         assert_eq!(execution.answer, Answer::Failed, "{execution:?}");

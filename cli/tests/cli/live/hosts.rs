@@ -124,13 +124,13 @@ fn a_dead_first_name_server_delays_connections_and_prevents_none() {
     assert!(hurried.err.contains("the lookup of coordinators.test"), "{}", hurried.err);
     deployment.quorate(&["status", "--timeout", "60s"]).good();
 
-    let member = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
+    let member = std::net::TcpListener::bind(quorate_harness::ports::address()).expect("bound");
     let port = member.local_addr().expect("an address").port();
     let probe: Probe = format!("tcp://member.test:{port}").parse().expect("a probe");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.expect("a runtime").block_on(async {
         assert_eq!(probe.read(Duration::from_secs(2)).await, Reading::Up);
-        drop(member);
+        quorate_harness::ports::close(member);
         assert_eq!(probe.read(Duration::from_secs(2)).await, Reading::Down);
     });
 }

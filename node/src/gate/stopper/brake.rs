@@ -272,11 +272,11 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_never_ran_here_has_stopped_only_if_the_log_tracks_former_hosts() {
         let base = tempfile::tempdir().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(quorate_harness::ports::address()).await.unwrap();
         let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
         let brake = brake(Means::Process(supervisor(base.path())), Some(probe));
         assert!(!brake.confirms(true).await, "somebody listens");
-        drop(listener);
+        quorate_harness::ports::close(listener);
         assert!(!brake.confirms(false).await);
         assert!(brake.confirms(true).await);
     }
@@ -303,13 +303,13 @@ mod tests {
     #[tokio::test]
     async fn a_member_that_answers_has_not_stopped_whatever_its_pid_file_says() {
         let base = tempfile::tempdir().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listener = TcpListener::bind(quorate_harness::ports::address()).await.unwrap();
         let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
         let brake = brake(old_pid_file(base.path()), Some(probe));
         assert!(!brake.confirms(false).await);
         fs::write(base.path().join("pid"), "4194999\n").unwrap();
         assert!(!brake.confirms(false).await, "an id alone says no more");
-        drop(listener);
+        quorate_harness::ports::close(listener);
         assert!(brake.confirms(false).await, "it ended, and nobody listens");
     }
 
@@ -356,9 +356,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let supervisor = supervisor(base.path());
         supervisor.start().await.unwrap();
-        let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let at = closed.local_addr().unwrap();
-        drop(closed);
+        let at = quorate_harness::ports::address();
         let probe: Probe = format!("tcp://{at}").parse().unwrap();
         let brake = brake(Means::Process(supervisor), Some(probe));
         assert!(brake.confirms(false).await, "it ran, and was seen to end");

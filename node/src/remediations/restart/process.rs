@@ -406,9 +406,7 @@ mod tests {
     #[tokio::test]
     async fn a_process_that_answers_once_and_then_hangs_is_not_healed() {
         let base = tempfile::tempdir().unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        drop(listener);
+        let address = quorate_harness::ports::address();
         let health = format!("http://{address}/health").parse().unwrap();
         let adapter = adapter(base.path(), health);
         let prepared = prepared(&adapter).await;

@@ -72,7 +72,7 @@ pub(crate) async fn serve(
     id: u64,
     world: &Arc<Mutex<World>>,
 ) -> (String, tokio::task::JoinHandle<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let listener = TcpListener::bind(quorate_harness::ports::address()).await.expect("bind");
     let url = format!("http://{}", listener.local_addr().expect("address"));
     world.lock().await.addresses.insert(id, url.replace("http://", ""));
     (url, serve_on(listener, id, world))
@@ -91,8 +91,12 @@ pub(crate) fn serve_on(
         .add_service(ReadServiceServer::new(node.clone()))
         .add_service(WriteServiceServer::new(node.clone()))
         .add_service(HealthServiceServer::new(node));
+    let closer = quorate_harness::ports::Closer::new(&listener);
     let serving = router.serve_with_incoming(TcpListenerStream::new(listener));
-    tokio::spawn(async move { serving.await.expect("served") })
+    tokio::spawn(async move {
+        let _closer = closer;
+        serving.await.expect("served")
+    })
 }
 
 impl World {

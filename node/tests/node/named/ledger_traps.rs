@@ -369,7 +369,9 @@ async fn a_call_that_hangs_is_unknown_and_made_once() {
 #[tokio::test]
 async fn a_grpc_service_is_up_only_while_it_says_serving() {
     let (reporter, service) = tonic_health::server::health_reporter();
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let listener =
+        tokio::net::TcpListener::bind(quorate_harness::ports::address()).await.expect("bind");
+    let closer = quorate_harness::ports::Closer::new(&listener);
     let address = listener.local_addr().expect("address");
     let router = tonic::transport::Server::builder().add_service(service);
     let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
@@ -385,6 +387,7 @@ async fn a_grpc_service_is_up_only_while_it_says_serving() {
     }
     server.abort();
     let _aborted = server.await;
+    drop(closer);
     assert_eq!(probe.read(SOON).await, Reading::Down, "refused");
 }
 

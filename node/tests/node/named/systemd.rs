@@ -446,7 +446,7 @@ async fn a_real_unit_is_restarted_where_there_is_a_systemd() {
 
 /// Configures the etcd adapter of `gate` beside the unit, and returns the listener of its FAKE etcd.
 async fn etcd_under(site: &Site, gate: &TestGate) -> (Arc<dyn Adapter>, TcpListener) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let listener = TcpListener::bind(quorate_harness::ports::address()).await.expect("a port");
     let (own, dead) = (listener.local_addr().expect("an address"), nowhere().await);
     let base = gate.directory.path();
     std::fs::create_dir_all(base.join("etcd/member/snap")).expect("a directory");
@@ -470,6 +470,7 @@ async fn etcd_under_its_unit_is_stopped_copied_and_started_alone_through_its_gat
     let gate = TestGate::open(&world, "n1", "").await;
     let (adapter, listener) = etcd_under(&site, &gate).await;
     let address = listener.local_addr().expect("an address");
+    let closer = quorate_harness::ports::Closer::new(&listener);
     let before = tokio::spawn(serve_survivor(listener, false));
     let command = ["/bin/true", "gate", "--", "${PROGRAM}"].map(str::to_owned).to_vec();
     site.unit.command.set(command).expect("set once");
@@ -485,7 +486,7 @@ async fn etcd_under_its_unit_is_stopped_copied_and_started_alone_through_its_gat
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         before.abort();
-        drop(before.await);
+        drop((before.await, closer));
         let allowed = gate.decide(GateMode::Alone).await.expect("the gate opens");
         let listener = TcpListener::bind(address).await.expect("the port");
         drop(tokio::spawn(serve_survivor(listener, true)));

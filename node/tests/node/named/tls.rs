@@ -284,7 +284,7 @@ async fn a_broken_answer_is_unreachable_and_a_long_one_is_up() {
 
 #[tokio::test]
 async fn a_probe_never_reads_an_accepted_connection_as_silent() {
-    let paused = TcpListener::bind("127.0.0.1:0").await.expect("bind");
+    let paused = TcpListener::bind(quorate_harness::ports::address()).await.expect("bind");
     let url = format!("http://{}", paused.local_addr().expect("an address"));
     let server = Server::new(&url, &Access::default()).expect("an address");
     let call = || {
@@ -294,6 +294,6 @@ async fn a_probe_never_reads_an_accepted_connection_as_silent() {
     };
     let failure = call().await.expect_err("it never answers");
     assert!(matches!(failure, Failure::Broken(_)) && !failure.is_silence(), "{failure:?}");
-    drop(paused);
+    quorate_harness::ports::close(paused);
     assert!(call().await.expect_err("it is gone").is_silence());
 }
