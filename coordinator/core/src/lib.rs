@@ -32,7 +32,7 @@ pub use rule::roster_known;
 pub use state::bar::Bar;
 pub use state::claim::{Claims, Journal};
 pub use state::inputs::{DecisionInputs, InputsMissing};
-pub use state::request::{MAX as REQUEST_IDS_MAX, Requests, WINDOW as REQUEST_ID_WINDOW};
+pub use state::request::{MAX as REQUEST_IDS_MAX, WINDOW as REQUEST_ID_WINDOW};
 pub use state::snapshot::SnapshotError;
 pub use state::version::Versions;
 pub use state::{InvariantBroken, State, TakenReport};

@@ -131,10 +131,10 @@ impl Observations {
         // counter. Bounding the sequence by the time lets an agent overtake a forged one at once,
         // so a Byzantine leader cannot lock it out beyond its term.
         if observe.sequence.get() > ahead.get() {
-            return Err(Rejection::Malformed {
-                field: "sequence".to_owned(),
-                why: "an agent's numbers do not run ahead of the time in milliseconds".to_owned(),
-            });
+            return Err(Rejection::malformed(
+                "sequence",
+                "an agent's numbers do not run ahead of the time in milliseconds",
+            ));
         }
         if observe.observed > ahead {
             return Err(Rejection::OutsideWindow {

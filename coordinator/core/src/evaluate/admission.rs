@@ -15,7 +15,7 @@ use quorate_attest::vote::{Verdict, Vote};
 
 use crate::ledger::Ledger;
 use crate::message::command::{Body, MachineVersion};
-use crate::message::rejection::{Lift, Rejection, RuleRefused};
+use crate::message::rejection::{Rejection, RuleRefused};
 use crate::rule::rule_name;
 use crate::state::State;
 
@@ -75,14 +75,9 @@ fn check_not_rejected(state: &State, ledger: &Ledger, vote: &Vote) -> Result<(),
     {
         return Ok(());
     }
-    Err(Rejection::from(RuleRefused {
-        rule: rule_name("rejected-by-operators"),
-        cluster: open.proposal().cluster.clone(),
-        proposal: Some(vote.proposal),
-        facts: vec![("rejections".to_owned(), format!("{rejected} of {operators} operators"))],
-        next_allowed: None,
-        lifted_by: Lift::Nothing,
-    }))
+    let rule = rule_name("rejected-by-operators");
+    let facts = [("rejections", format!("{rejected} of {operators} operators"))];
+    Err(RuleRefused::new(rule, &open.proposal().cluster, Some(vote.proposal), facts).into())
 }
 
 /// Refuses an amendment that adds a key under the name of a party that has not signed it (*consent*).

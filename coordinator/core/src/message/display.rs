@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use quorate_attest::quorum::TallyResult;
 
 use crate::message::command::{Body, Command};
-use crate::message::effect::{Alarm, Effect};
+use crate::message::effect::Alarm;
 use crate::message::outcome::{Ending, Novelty, Outcome, ProposalStatus, SlotChange};
 use crate::message::rejection::{Lift, RuleRefused};
 use crate::notify::Notify;
@@ -183,18 +183,6 @@ impl Display for ProposalStatus {
             write!(f, "; waits for {rejection}")?;
         }
         Ok(())
-    }
-}
-
-impl Display for Effect {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Leaf { index, bytes } => {
-                let first = bytes.split(|byte| *byte == b'\n').next().unwrap_or_default();
-                write!(f, "leaf {index} {}", String::from_utf8_lossy(first))
-            }
-            Self::Raise(alarm) => write!(f, "raise {alarm}"),
-        }
     }
 }
 

@@ -221,24 +221,6 @@ pub struct ProposalStatus {
     pub decision: Option<DecisionNumber>,
 }
 
-impl ProposalStatus {
-    /// Returns the first blocker other than missing votes, which `validate_only` reports.
-    #[must_use]
-    pub fn refusal(&self) -> Option<&Rejection> {
-        self.waiting_for.first()
-    }
-
-    /// Returns when all blockers end by themselves, or `None` if one does not.
-    #[must_use]
-    pub fn next_allowed(&self) -> Option<LogTime> {
-        self.waiting_for
-            .iter()
-            .map(Rejection::next_allowed)
-            .collect::<Option<Vec<_>>>()
-            .and_then(|times| times.into_iter().max())
-    }
-}
-
 /// The remainder of one budget key.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BudgetLeft {

@@ -37,9 +37,11 @@ fn line_bytes(name: &KeyName) -> usize {
 pub(crate) fn check(charter: &Charter, proposal: &Proposal) -> Result<(), Rejection> {
     let version = charter.version();
     let remedy = "shorten the reason, the attestations or the other parameters";
-    let too_large = |why: String| Rejection::Malformed {
-        field: "proposal".to_owned(),
-        why: format!("{why}, the limit of rules version {version}; {remedy}"),
+    let too_large = |why: String| {
+        Rejection::malformed(
+            "proposal",
+            format!("{why}, the limit of rules version {version}; {remedy}"),
+        )
     };
     proposal.check_size(&version.limits()).map_err(|error| too_large(error.to_string()))?;
     if !charter.is_v2() {

@@ -188,12 +188,6 @@ impl State {
         &self.v2.sections.drafts
     }
 
-    /// Returns the cached answers.
-    #[must_use]
-    pub fn requests(&self) -> &Requests {
-        &self.requests
-    }
-
     /// Returns the reports on a decision.
     pub fn reports<'a>(
         &'a self,

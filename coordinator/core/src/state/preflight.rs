@@ -16,7 +16,7 @@ use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 
 use crate::ledger::{Ledger, Running};
-use crate::message::rejection::{Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
+use crate::message::rejection::{PREFLIGHT_RULE, Rejection, RuleRefused};
 use crate::rule::rule_name;
 use crate::state::State;
 
@@ -94,14 +94,7 @@ pub(crate) fn refusal<'p>(
                 facts.extend([("state", "failed".to_owned()), ("cause", failure.to_string())]);
             }
         }
-        Some(Rejection::from(RuleRefused {
-            rule: rule_name(PREFLIGHT_RULE),
-            cluster: proposal.cluster.clone(),
-            proposal: Some(id),
-            facts: facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }))
+        Some(RuleRefused::new(rule_name(PREFLIGHT_RULE), &proposal.cluster, Some(id), facts).into())
     })
 }
 

@@ -30,7 +30,7 @@ type Id = (KeyName, [u8; 16]);
 
 /// The answers of the last ten minutes of log time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Requests {
+pub(crate) struct Requests {
     /// Oldest first. Log time never falls, so only the two ends change.
     answers: SharedMap<(LogTime, Id), Shared<Answer>>,
     /// The times at which each id was answered, with the number of callers. Ids are random, so each
@@ -88,15 +88,8 @@ impl Requests {
     }
 
     /// Returns the number of cached answers.
-    #[must_use]
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.answers.len()
-    }
-
-    /// Returns whether the cache is empty.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.answers.is_empty()
     }
 
     /// Returns whether both maps describe the same answers.
@@ -185,6 +178,6 @@ mod tests {
         let other = Request { digest: Digest::of(b"other"), ..request(1) };
         assert_eq!(requests.answer(&other), Err(Rejection::RequestIdReused { id: other.id }));
         requests.forget(at(WINDOW.get() + 1));
-        assert!(requests.is_empty());
+        assert_eq!(requests.len(), 0);
     }
 }

@@ -86,8 +86,7 @@ impl Step<'_> {
 
 /// Normalizes a charter by parsing its text, since one built in code may have unsorted lists.
 fn canonical(signed: Signed<Charter>) -> Result<Signed<Charter>, Rejection> {
-    let statement = Charter::parse(&signed.statement.text()).map_err(|error| {
-        Rejection::Malformed { field: "charter".to_owned(), why: error.to_string() }
-    })?;
+    let statement = Charter::parse(&signed.statement.text())
+        .map_err(|error| Rejection::malformed("charter", error))?;
     Ok(Signed::new(statement, signed.lines))
 }

@@ -87,8 +87,7 @@ impl Step<'_> {
             voters.push(key.clone());
         }
         if voters.is_empty() {
-            let (field, why) = ("signature".to_owned(), "a vote has at least one line".to_owned());
-            return Err(Rejection::Malformed { field, why });
+            return Err(Rejection::malformed("signature", "a vote has at least one line"));
         }
         Ok((electorate, voters))
     }

@@ -5,7 +5,7 @@ use quorate_attest::closing::{CheckResult, Checklist, is_signed_off};
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::{Act, Subject};
 
-use crate::message::rejection::{CLOSING_RULE, Lift, Rejection, RuleRefused};
+use crate::message::rejection::{CLOSING_RULE, Rejection, RuleRefused};
 use crate::rule::rule_name;
 use crate::step::Step;
 
@@ -41,13 +41,7 @@ impl Step<'_> {
         if open.is_empty() {
             return Ok(());
         }
-        Err(Rejection::from(RuleRefused {
-            rule: rule_name(CLOSING_RULE),
-            cluster: cluster.clone(),
-            proposal: None,
-            facts: vec![("incident".into(), id.to_string()), ("open".into(), open.join(","))],
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }))
+        let facts = [("incident", id.to_string()), ("open", open.join(","))];
+        Err(RuleRefused::new(rule_name(CLOSING_RULE), cluster, None, facts).into())
     }
 }

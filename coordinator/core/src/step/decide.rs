@@ -24,7 +24,7 @@ use crate::evaluate;
 use crate::ledger::{Ledger, Running, question};
 use crate::message::effect::{Alarm, Effect};
 use crate::message::outcome::Outcome;
-use crate::message::rejection::{Lift, Rejection, RuleRefused};
+use crate::message::rejection::{Rejection, RuleRefused};
 use crate::proposal::{OpenProposal, fit};
 use crate::rule;
 use crate::state::inputs::DecisionInputs;
@@ -287,14 +287,8 @@ impl Step<'_> {
         else {
             return Ok(());
         };
-        Err(Rejection::from(RuleRefused {
-            rule: rule::rule_name("abandon-first"),
-            cluster: cluster.clone(),
-            proposal: Some(*id),
-            facts: vec![("approve_or_reject".to_owned(), id.to_string())],
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }))
+        let facts = [("approve_or_reject", id.to_string())];
+        Err(RuleRefused::new(rule::rule_name("abandon-first"), cluster, Some(*id), facts).into())
     }
 
     fn raise_stuck(&mut self) {

@@ -222,10 +222,10 @@ fn entries(leaf: &CanonicalLeaf, last: LeafIndex) -> impl Iterator<Item = Effect
 fn one_line(lines: &[SignatureLine]) -> Result<&SignatureLine, Rejection> {
     match lines {
         [line] => Ok(line),
-        lines => Err(Rejection::Malformed {
-            field: "signature".to_owned(),
-            why: format!("it has {} lines, it must have one", lines.len()),
-        }),
+        lines => Err(Rejection::malformed(
+            "signature",
+            format!("it has {} lines, it must have one", lines.len()),
+        )),
     }
 }
 
@@ -255,8 +255,6 @@ fn refused(refused: LedgerRefused) -> Rejection {
             Some(rejection) => rejection,
             None => Rejection::LeafRefused { rule: "budget".to_owned(), why: String::new() },
         },
-        LedgerRefused::Number(refused) => {
-            Rejection::Malformed { field: "charter".to_owned(), why: refused.to_string() }
-        }
+        LedgerRefused::Number(refused) => Rejection::malformed("charter", refused),
     }
 }

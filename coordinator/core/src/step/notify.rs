@@ -8,15 +8,18 @@ use crate::step::Step;
 impl Step<'_> {
     pub(crate) fn notify(&mut self, change: Notify) -> Result<Outcome, Rejection> {
         if !self.charter()?.is_v2() {
-            return Err(malformed("the charter is of version 1"));
+            return Err(Rejection::malformed("notify", "the charter is of version 1"));
         }
         let now = self.now();
         let sections = &mut self.state.v2.sections;
         let is_new = match change {
-            Notify::Outbox(change) => sections.outbox.apply(change, now).map_err(malformed)?,
+            Notify::Outbox(change) => sections
+                .outbox
+                .apply(change, now)
+                .map_err(|why| Rejection::malformed("notify", why))?,
             Notify::Alerts(alerts) => {
                 if alerts.iter().any(|alert| alert.summary.len() > SUMMARY_BYTES_MAX) {
-                    return Err(malformed("an alert's summary is too long"));
+                    return Err(Rejection::malformed("notify", "an alert's summary is too long"));
                 }
                 // A repetition must change nothing, not even drop what has expired.
                 let mut drafts = sections.drafts.clone();
@@ -30,8 +33,4 @@ impl Step<'_> {
         };
         Ok(Outcome::Observed { novelty: if is_new { Novelty::New } else { Novelty::Repeated } })
     }
-}
-
-fn malformed(why: &str) -> Rejection {
-    Rejection::Malformed { field: "notify".to_owned(), why: why.to_owned() }
 }

@@ -96,7 +96,7 @@ impl Step<'_> {
         let names_work = proposal.params(WORK_PARAM).next().is_some();
         if names_work && proposal.work().is_none() && charter.keeps_start_window(proposal) {
             let why = format!("{WORK_PARAM} is one number of milliseconds, at most {WORK_MAX}");
-            return Err(Rejection::Malformed { field: "param".to_owned(), why });
+            return Err(Rejection::malformed("param", why));
         }
         judge_proposal(charter, want, proposal).map_err(|refused| text_refused(proposal, refused))
     }
@@ -176,7 +176,7 @@ impl Step<'_> {
             "only the member's own agent may give `{CRASHED_PARAM} yes`, during a storm or under a \
              retry cap; propose the restart without it"
         );
-        Err(Rejection::Malformed { field: "param".to_owned(), why })
+        Err(Rejection::malformed("param", why))
     }
 
     /// Returns whether `proposal` starts a crashed member that the open proposal `first` would restart.
@@ -240,7 +240,7 @@ impl Step<'_> {
             return Err(rejection);
         }
         check_readmission(ledger, proposal)?;
-        self.check_attempt(proposal, id)?;
+        self.check_attempt(proposal)?;
         let context = self.context_of(proposal, id)?;
         match rule::refusals_at_opening(&context).into_iter().next() {
             Some(rejection) => Err(rejection),
@@ -250,20 +250,13 @@ impl Step<'_> {
 
     /// Rejects an attempt that was already made or can never be due, since it would block the
     /// target's next one. An attempt that only waits for its pause may open.
-    fn check_attempt(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
+    fn check_attempt(&self, proposal: &Proposal) -> Result<(), Rejection> {
         let why = match self.ledger()?.history().rung_due(proposal, self.now()) {
             Ok(()) | Err(RungNotDue::Pause { .. }) => return Ok(()),
             Err(why) => why,
         };
-        let incident = ("incident".to_owned(), proposal.incident.to_string());
-        Err(Rejection::from(RuleRefused {
-            rule: rule_name("ladder"),
-            cluster: proposal.cluster.clone(),
-            proposal: Some(id),
-            facts: vec![incident, ("why".to_owned(), why.to_string())],
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }))
+        let facts = [("incident", proposal.incident.to_string()), ("why", why.to_string())];
+        Err(refused_by("ladder", proposal, facts))
     }
 
     fn check_limits(&self, proposal: &Proposal) -> Result<(), Rejection> {
@@ -371,10 +364,7 @@ fn check_readmission(ledger: &crate::ledger::Ledger, proposal: &Proposal) -> Res
 
 /// Normalizes a proposal by parsing its text, since one built in code may have unsorted lists.
 fn canonical(proposal: Proposal) -> Result<Proposal, Rejection> {
-    Proposal::parse(&proposal.text()).map_err(|error| Rejection::Malformed {
-        field: "proposal".to_owned(),
-        why: error.to_string(),
-    })
+    Proposal::parse(&proposal.text()).map_err(|error| Rejection::malformed("proposal", error))
 }
 
 /// The decision that declared the same members dead, with the same survivor, unless it had no
@@ -396,13 +386,20 @@ fn declared_before(
     same.then_some(former.token.number)
 }
 
+fn refused_by<const N: usize>(
+    rule: &'static str,
+    it: &Proposal,
+    facts: [(&str, String); N],
+) -> Rejection {
+    RuleRefused::new(rule_name(rule), &it.cluster, Some(it.id()), facts).into()
+}
+
 fn not_admitted(name: &KeyName, admits: &str) -> Rejection {
     Rejection::RoleNotAllowed { name: name.to_string(), admits: admits.to_owned() }
 }
 
 fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
-    let malformed =
-        |field: &str, why: String| Rejection::Malformed { field: field.to_owned(), why };
+    let malformed = Rejection::malformed;
     if let LeafRefused::TargetNoMember { target, .. } = &refused {
         let member = format!("member:{target}");
         let nearest = target.as_str().parse::<MemberId>().ok().map(|_| member);
@@ -421,22 +418,12 @@ fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
     let LeafRefused::Declaration(declaration) = refused else { return malformed("executor", why) };
     match declaration {
         // The same answer as a member without a stop, a proof or an attestation.
-        DeclarationRefused::BadParam { param } => Rejection::from(RuleRefused {
-            rule: rule_name("partition-not-death"),
-            cluster: proposal.cluster.clone(),
-            proposal: Some(proposal.id()),
-            facts: vec![("missing".to_owned(), param)],
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }),
-        DeclarationRefused::GateOpen => Rejection::from(RuleRefused {
-            rule: rule_name("fail-closed"),
-            cluster: proposal.cluster.clone(),
-            proposal: Some(proposal.id()),
-            facts: vec![("gate".to_owned(), "open".to_owned())],
-            next_allowed: None,
-            lifted_by: Lift::Nothing,
-        }),
+        DeclarationRefused::BadParam { param } => {
+            refused_by("partition-not-death", proposal, [("missing", param)])
+        }
+        DeclarationRefused::GateOpen => {
+            refused_by("fail-closed", proposal, [("gate", "open".to_owned())])
+        }
         DeclarationRefused::Survivors { .. }
         | DeclarationRefused::Twice { .. }
         | DeclarationRefused::Identity { .. }

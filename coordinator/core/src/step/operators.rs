@@ -14,7 +14,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
 use crate::message::outcome::{Novelty, Outcome};
-use crate::message::rejection::{Lift, Rejection, RuleRefused};
+use crate::message::rejection::{Rejection, RuleRefused};
 use crate::proposal::{OPEN_FOR_MAX, OpenProposal};
 use crate::rule;
 use crate::step::Step;
@@ -256,10 +256,7 @@ fn check_evidence(act: &Act) -> Result<(), Rejection> {
     let found = act.evidence.len();
     match act.act.evidence_files() {
         need if need == found => Ok(()),
-        0 => Err(Rejection::Malformed {
-            field: "evidence".to_owned(),
-            why: "only a close names an evidence file".to_owned(),
-        }),
+        0 => Err(Rejection::malformed("evidence", "only a close names an evidence file")),
         _ => Err(Rejection::EvidenceRequired {
             incident: act.subject.clone(),
             found: u64::try_from(found).unwrap_or(u64::MAX),
@@ -268,12 +265,7 @@ fn check_evidence(act: &Act) -> Result<(), Rejection> {
 }
 
 fn no_override(statement: &Override, name: &str, why: &str) -> Rejection {
-    Rejection::from(RuleRefused {
-        rule: statement.rule.clone(),
-        cluster: statement.cluster.clone(),
-        proposal: Some(statement.scope),
-        facts: vec![(name.to_owned(), why.to_owned())],
-        next_allowed: None,
-        lifted_by: Lift::Nothing,
-    })
+    let facts = [(name, why.to_owned())];
+    RuleRefused::new(statement.rule.clone(), &statement.cluster, Some(statement.scope), facts)
+        .into()
 }

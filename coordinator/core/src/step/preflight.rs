@@ -18,10 +18,16 @@ impl Step<'_> {
         let id = new.proposal;
         let proposal = self.state.open.get(&id).ok_or_else(|| self.closed(id))?.proposal();
         if !preflight::is_required(self.charter()?, proposal) {
-            return Err(malformed("proposal", "the charter requires no preflight for it"));
+            return Err(Rejection::malformed(
+                "proposal",
+                "the charter requires no preflight for it",
+            ));
         }
         if new.purpose != Purpose::Opened {
-            return Err(malformed("purpose", "a dry run does not count for an open proposal"));
+            return Err(Rejection::malformed(
+                "purpose",
+                "a dry run does not count for an open proposal",
+            ));
         }
         if !proposal.executor.contains(&new.agent) {
             let owner = proposal.executor.first().map_or_else(String::new, ToString::to_string);
@@ -44,10 +50,10 @@ impl Step<'_> {
         self.agent_signed(&signed, &new.agent, &new.cluster)?;
         let charter = self.charter()?;
         if !charter.is_v2() {
-            return Err(malformed("position", "the charter is of version 1"));
+            return Err(Rejection::malformed("position", "the charter is of version 1"));
         }
         if new.observed > self.now().saturating_add(charter.skew) {
-            return Err(malformed("observed", "it is in the future"));
+            return Err(Rejection::malformed("observed", "it is in the future"));
         }
         let old = self.state.position(&new.agent);
         if old.is_some_and(|old| old.statement.observed >= new.observed) {
@@ -71,8 +77,4 @@ fn is_same(old: &Preflight, new: &Preflight) -> bool {
     old.loss == new.loss
         && passes(old) == passes(new)
         && old.unmet().map(|check| &check.name).eq(new.unmet().map(|check| &check.name))
-}
-
-fn malformed(field: &str, why: &str) -> Rejection {
-    Rejection::Malformed { field: field.to_owned(), why: why.to_owned() }
 }

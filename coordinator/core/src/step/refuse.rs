@@ -16,14 +16,12 @@ impl Step<'_> {
     /// Notes refusals of one decision; enough of them void it and free its slot.
     pub(crate) fn refuse(&mut self, refusals: &[Signed<Refusal>]) -> Result<Outcome, Rejection> {
         let Some(first) = refusals.first() else {
-            let (field, why) = ("refusals".to_owned(), "there is none".to_owned());
-            return Err(Rejection::Malformed { field, why });
+            return Err(Rejection::malformed("refusals", "there is none"));
         };
         let mut noted = Vec::new();
         for signed in refusals {
             if signed.statement.leaf != first.statement.leaf {
-                let (field, why) = ("leaf".to_owned(), "the refusals name several".to_owned());
-                return Err(Rejection::Malformed { field, why });
+                return Err(Rejection::malformed("leaf", "the refusals name several"));
             }
             let refusers = self.refusers(&signed.statement)?;
             for line in &signed.lines {

@@ -37,6 +37,20 @@ pub struct RuleRefused {
     pub lifted_by: Lift,
 }
 
+impl RuleRefused {
+    /// Returns a refusal that neither time nor an operator lifts.
+    pub(crate) fn new<'a>(
+        rule: RuleName,
+        cluster: &ClusterId,
+        proposal: Option<ProposalId>,
+        facts: impl IntoIterator<Item = (&'a str, String)>,
+    ) -> Self {
+        let facts = facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let cluster = cluster.clone();
+        Self { rule, cluster, proposal, facts, next_allowed: None, lifted_by: Lift::Nothing }
+    }
+}
+
 /// The way to lift a rule's refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Lift {
@@ -313,6 +327,12 @@ pub enum Rejection {
         have.0
     )]
     UpgradePending { have: MachineVersion },
+}
+
+impl Rejection {
+    pub(crate) fn malformed(field: &str, why: impl ToString) -> Self {
+        Self::Malformed { field: field.to_owned(), why: why.to_string() }
+    }
 }
 
 fn names(names: &[KeyName]) -> String {
