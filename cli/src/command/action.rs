@@ -39,7 +39,7 @@ Examples:
 Use it when an executor returns after an outage. The executor resumes what its journal records as
 started, and starts nothing new. If it will not return, use `quorate action abandon`.")]
     Reissue(ReissueArgs),
-    /// Propose to abandon a decision whose executor is lost; two operators must approve
+    /// Propose to abandon a decision whose executor is lost; most operators must approve
     #[command(after_help = "\
 Examples:
   quorate action abandon 1 --stopped 'power-off:rack7' --reason 'n4 burnt down' --confirm=shop

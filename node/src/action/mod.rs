@@ -433,9 +433,9 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Returns whether Quorate knows what its actions do. A user's own program can do anything, so its
+    /// Returns whether Quorate knows what the action does. A user's own program can do anything, so its
     /// preconditions never replace the operators' votes.
-    fn is_built_in(&self) -> bool {
+    fn is_built_in(&self, _action: &Action) -> bool {
         true
     }
 

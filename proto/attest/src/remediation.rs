@@ -21,7 +21,7 @@ pub enum Class {
     Irreversible = 2,
     /// Concerns one member and loses nothing.
     Local = 3,
-    /// Two operators give up a decision whose executor is lost. Its policy is fixed.
+    /// The operators give up a decision whose executor is lost. Its policy is fixed.
     Abandon = 4,
 }
 

@@ -45,11 +45,18 @@ pub(crate) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
         let is_stricter = |&(of, usual_above, usual_below): &(Class, u64, u64)| {
             of == class && u64::from(above) * usual_below > usual_above * u64::from(below)
         };
+        let name = match &line.scope {
+            Scope::All => class.to_string(),
+            Scope::Cluster(cluster) => format!("{cluster}/{class}"),
+        };
+        let min = line.policy.min;
+        if class == Class::Irreversible && min as usize > new.operator.len() / 2 + 1 {
+            all.push(format!(
+                "{name}.min-approvals={min} now asks for {min} operators in a declaration, because \
+                 the survivor's agent no longer adds to their votes; lower it if fewer may be at hand"
+            ));
+        }
         if SHARES.iter().any(is_stricter) {
-            let name = match &line.scope {
-                Scope::All => class.to_string(),
-                Scope::Cluster(cluster) => format!("{cluster}/{class}"),
-            };
             all.push(format!(
                 "{name}.share={above}/{below} is stricter than the default, but now applies to \
                  agents only; to require more than a majority of the operators, set \

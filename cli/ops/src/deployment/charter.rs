@@ -245,7 +245,6 @@ fn numbers(policy: &Policy) -> Result<super::Numbers, IdError> {
     let classes = vec![
         class(Class::Charter, 1, 2, 2, 0, 0),
         class(Class::Cluster, 2, 3, 0, 0, prompt),
-        // Two of three operators and any majority of the observers are more than half of the voices.
         class(Class::Irreversible, 1, 2, 2, policy.veto_ms, start),
         class(Class::Local, 1, 3, 0, 0, prompt),
     ];

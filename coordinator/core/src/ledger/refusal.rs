@@ -36,11 +36,13 @@ impl Series {
     }
 }
 
+/// A cluster, a target, a kind, and whether it starts a crashed member.
+type Key = (ClusterId, Word, Kind, bool);
+
 /// The series of each target that has one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct BackOffs(
-    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
-    Shared<BTreeMap<(ClusterId, Word, Kind), Series>>,
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")] Shared<BTreeMap<Key, Series>>,
 );
 
 impl BackOffs {
@@ -51,7 +53,7 @@ impl BackOffs {
 
     /// Ends every series of a target.
     pub(super) fn reset(&mut self, cluster: &ClusterId, target: &Word) {
-        self.0.keep(|(of, on, _), _| of != cluster || on != target);
+        self.0.keep(|(of, on, ..), _| of != cluster || on != target);
     }
 
     /// Drops the series that are over. Called only while recording a leaf.
@@ -76,17 +78,20 @@ impl Ledger {
         if is_automatic && !mutant::is("false-alarms-are-endless") {
             let count = self.refusals_of(&proposal).map_or(1, |it| it.count.saturating_add(1));
             let series = Series { count, newest: self.history.time() };
-            self.back_offs.0.insert(key(&proposal), series);
+            let key = self.key_of(&proposal);
+            self.back_offs.0.insert(key, series);
         }
     }
 
     /// Returns the recent refusals of automatic decisions with the kind and target of `proposal`.
     pub(crate) fn refusals_of(&self, proposal: &Proposal) -> Option<Series> {
-        self.back_offs.0.get(&key(proposal)).copied()
+        self.back_offs.0.get(&self.key_of(proposal)).copied()
     }
-}
 
-/// Each kind has its own series, so that a member which declines its restarts does not delay its ban.
-fn key(proposal: &Proposal) -> (ClusterId, Word, Kind) {
-    (proposal.cluster.clone(), proposal.target.clone(), proposal.kind)
+    /// Each kind has its own series, and so has the start of a crashed member. A member that declines its
+    /// restarts therefore delays neither its ban nor its start after a real crash.
+    fn key_of(&self, proposal: &Proposal) -> Key {
+        let is_start = self.charter().starts_crashed(proposal);
+        (proposal.cluster.clone(), proposal.target.clone(), proposal.kind, is_start)
+    }
 }

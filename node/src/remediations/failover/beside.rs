@@ -48,8 +48,8 @@ impl Adapter for FenceBeside {
         both
     }
 
-    fn is_built_in(&self) -> bool {
-        self.system.is_built_in()
+    fn is_built_in(&self, action: &Action) -> bool {
+        self.of(action).is_built_in(action)
     }
 
     fn roles(&self) -> Roles<'_> {

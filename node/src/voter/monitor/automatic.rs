@@ -138,7 +138,7 @@ impl Monitor {
         let silent = self.automation == Automation::Off
             || history.charter().is_watched(&self.cluster)
             || view.is_upgrade_pending()
-|| view.alarm().is_some()
+            || view.alarm().is_some()
             || !view.differences().is_empty()
             // Whether the pauses of parties bind depends on the target, so the proposal waits instead.
             || history.paused(&self.cluster, now).is_some() && !history.charter().has_parties();

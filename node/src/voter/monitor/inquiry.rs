@@ -86,7 +86,7 @@ impl Inquiry {
         let Proposal { kind, target, .. } = &self.proposal;
         let has_ground = match self.ground {
             Ground::Fault => true,
-            Ground::BuiltInOnly => adapter.is_built_in(),
+            Ground::BuiltInOnly => adapter.is_built_in(&self.action),
             Ground::None => false,
         };
         let found = match adapter.roles().detector.filter(|_| !has_ground) {

@@ -55,7 +55,7 @@ impl LagCheck {
         let names = Vec::from_iter(behind.iter().map(MemberId::as_str)).join(", ");
         Err(format!(
             "the chain could stop without {target}: by the agents' readings, block {height} has not \
-             reached {names}; the ban waits until they have caught up, or all operators approve"
+             reached {names}; the ban waits until they have caught up, or most operators approve"
         ))
     }
 }

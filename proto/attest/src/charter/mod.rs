@@ -222,7 +222,7 @@ impl Charter {
 
     /// Returns the policy of a class: the cluster's own line, else the line for `*`.
     ///
-    /// [`Class::Abandon`] is fixed: two operators, and the start window of the class `cluster`. From rules
+    /// [`Class::Abandon`] is fixed: at least two operators, and the start window of the class `cluster`. From rules
     /// version 5, an irreversible decision needs more than half of the operators with full rights.
     pub fn policy(&self, cluster: &ClusterId, class: Class) -> Option<ClassPolicy> {
         if class == Class::Abandon {

@@ -297,7 +297,7 @@ impl Adapter for ExecAdapter {
         Description { system, kinds: self.kinds.clone(), judges, gaps }
     }
 
-    fn is_built_in(&self) -> bool {
+    fn is_built_in(&self, _action: &Action) -> bool {
         false
     }
 

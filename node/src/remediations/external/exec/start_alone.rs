@@ -219,7 +219,7 @@ impl Adapter for StartAlone {
         self.program.describe()
     }
 
-    fn is_built_in(&self) -> bool {
+    fn is_built_in(&self, _action: &Action) -> bool {
         false
     }
 
