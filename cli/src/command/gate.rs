@@ -171,7 +171,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
             if program.is_none() {
                 launch
             } else {
-                join_only(&config, launch).map_err(|refusal| failure(refusal.into(), &config))?
+                join_only(&config, launch).map_err(|refusal| failure(&refusal, &config))?
             }
         }
     };

@@ -133,7 +133,7 @@ impl Steps {
     fn start(
         &self,
         mirror: &Mirror,
-        plan: &Plan,
+        plan: &SandboxPlan,
         kept: Option<u64>,
         reads: &mut Reads,
     ) -> Result<u64, String> {

@@ -21,13 +21,14 @@ use crate::probe::detect::PeerFact;
 /// The agents' last reports on a cluster's members.
 #[derive(Debug, Default)]
 pub struct Sightings {
-    pub(crate) facts: Vec<PeerFact>,
+    /// What each agent has last seen of each member.
+    pub facts: Vec<PeerFact>,
     /// The members that have never run, each with the agent that says so.
-    pub(crate) unstarted: Vec<(KeyName, MemberId)>,
+    pub unstarted: Vec<(KeyName, MemberId)>,
     /// The members that need no restart, likewise.
-    pub(crate) spared: Vec<(KeyName, MemberId)>,
+    pub spared: Vec<(KeyName, MemberId)>,
     /// The agents that have reported anything; `None` is unknown.
-    pub(crate) reporters: Option<BTreeSet<KeyName>>,
+    pub reporters: Option<BTreeSet<KeyName>>,
 }
 
 /// No coordinator answered, or the error is retryable. Nothing is known to have happened.

@@ -39,7 +39,6 @@ use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::reading::{MemberMemory, Readings};
-#[doc(inline)]
 
 /// The interval between two readings of the member, and between two looks for new coordinators.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -334,7 +334,7 @@ mod tests {
         let (fence, folder) = (fence(&replaced().0, None), tempfile::tempdir().unwrap());
         let (checks, n3) = (fence.agent.confirmations(), "n3".parse().unwrap());
         checks.register(Check::Device, &n3, &[]);
-        checks.open(folder.path(), true);
+        checks.open(folder.path(), Standing::Unconfirmed);
         for standing in [Standing::Unconfirmed, Standing::Confirmed, Standing::Contradicted] {
             checks.record(Check::Device, &n3, standing);
             let proof = PowerProofs(fence.clone()).read(&n3).await.map(|it| it.to_string());
