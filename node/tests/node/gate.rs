@@ -108,13 +108,22 @@ async fn a_state_of_another_log_or_with_too_few_cosignatures_is_refused() {
     let mut tomorrow = good.clone();
     tomorrow.pinned.head = world.head(2, world.now.saturating_add(Span::from_secs(86_400)));
     tomorrow.write(&path).expect("write");
-    let refused = gate.decide(GateMode::Ordinary).await.expect_err("it is closed");
+    let refused =
+        without_fresh_head(gate.decide(GateMode::Ordinary).await).expect_err("it is closed");
     assert!(
         matches!(refused, Refusal::NothingKnown { source: NotKnown::Future { .. }, .. }),
         "{refused}"
     );
     good.write(&path).expect("write");
     assert!(gate.decide(GateMode::Ordinary).await.is_ok());
+}
+
+/// Replaces a refusal that peer statements would lift by the reason why the gate's head does not count.
+fn without_fresh_head<T>(decided: Result<T, Refusal>) -> Result<T, Refusal> {
+    decided.map_err(|refusal| {
+        let Refusal::NoFreshHead { cause, .. } = refusal else { panic!("{refusal}") };
+        *cause
+    })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +139,7 @@ async fn an_old_head_closes_the_gate_unless_the_charter_says_it_fails_open() {
         gate.now = gate.now.saturating_add(Span::from_secs(1));
         for agent in ["answers", "is gone"] {
             let decided = gate.decide(GateMode::Ordinary).await;
-            match (fails, decided) {
+            match (fails, without_fresh_head(decided)) {
                 (Fails::Closed, Err(Refusal::Stale { .. })) => {}
                 (Fails::Open, Ok(allowed)) => {
                     assert!(allowed.warnings[0].contains("cosigned at"), "{:?}", allowed.warnings);
@@ -155,7 +164,7 @@ async fn a_state_from_before_a_boot_is_refused_until_coordinators_confirm_it() {
     let earlier = borsh::to_vec("an earlier one").expect("a text");
     state.heard = Some(borsh::from_slice(&earlier).expect("a boot"));
     state.write(&path).expect("write");
-    let unheard = |decided: Result<_, Refusal>| match decided {
+    let unheard = |decided: Result<_, Refusal>| match without_fresh_head(decided) {
         Err(Refusal::Unheard { .. }) => {}
         other => panic!("it is closed: {other:?}"),
     };
@@ -200,7 +209,8 @@ async fn a_member_starts_after_a_boot_once_enough_coordinators_confirm_the_head(
     let mut trust = Trust::resume(Anchor::of(&world.charter), &pinned).expect("it holds");
     gate.view.send_replace(trust.view());
     gate.serve();
-    let refused = gate.decide(GateMode::Ordinary).await.expect_err("it is closed");
+    let refused =
+        without_fresh_head(gate.decide(GateMode::Ordinary).await).expect_err("it is closed");
     assert!(matches!(refused, Refusal::Unheard { .. }), "{refused}");
     for source in [1, 2] {
         trust.head(source, &pinned.head, world.now).expect("a head");

@@ -69,8 +69,9 @@ async fn a_readmitted_member_starts_on_that_host_and_that_empty_directory_only()
     settle(&mut world, index);
     let directory = format!("directory {}", data.display());
     let params = [directory.as_str(), "host host-b", "member n2"];
-    let proposal = world.proposal(Kind::Readmit, "member:n2", &["n1"], &params);
-    world.decide(&proposal, None);
+    let proposal = world.proposal(Kind::Readmit, "member:n2", &["n2"], &params);
+    let index = world.decide(&proposal, None);
+    settle(&mut world, index);
     let decide = async |host: &str, name: &str| {
         let gate = TestGate::open(&world, "n2", &table(host, name)).await;
         gate.decide(GateMode::Ordinary).await
@@ -119,7 +120,7 @@ async fn a_second_readmission_to_the_same_place_needs_an_empty_directory_too() {
         for id in ["n2", "n3", "n4"] {
             let (target, member) = (format!("member:{id}"), format!("member {id}"));
             let params = [directory.as_str(), "host host-b", member.as_str()];
-            let proposal = world.proposal(Kind::Readmit, &target, &["n1"], &params);
+            let proposal = world.proposal(Kind::Readmit, &target, &[id], &params);
             let index = world.decide(&proposal, None);
             settle(world, index);
         }
@@ -158,5 +159,6 @@ pub(crate) fn settle(world: &mut World, index: quorate_attest::number::LeafIndex
     world.now = world.now.max(decision.not_before);
     let agent = decision.proposal.executor[0].clone();
     let report = outcome.report(&decision, &agent, world.now);
-    world.outcome(&note_signer("agent", "n1").signed(report));
+    let id = agent.as_str().rsplit('/').next().expect("an id");
+    world.outcome(&note_signer("agent", id).signed(report));
 }

@@ -42,6 +42,7 @@ impl ReadmittedMember {
         let proposal = world.proposal(Kind::Readmit, "member:n2", &["n2"], &params);
         let index = world.decide(&proposal, None);
         let token = decision_at(&world, index).0.token();
+        crate::gate_disk::settle(&mut world, index);
         // The gate reaches the directory by another path than the readmission names.
         let table = format!("host = \"host-b\"\ndirectory = {:?}\n", data.join("../n2"));
         let gate = TestGate::open(&world, "n2", &table).await;

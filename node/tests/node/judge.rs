@@ -90,8 +90,13 @@ fn a_false_plan_another_executor_and_an_expired_proposal_get_no_vote() {
 fn an_agent_abstains_if_it_is_not_an_eligible_observer_or_has_no_probe() {
     let mut world = World::new();
     let ban = world.proposal(Kind::BanPeer, "member:n4", &["n1"], &["ttl-ms 600000"]);
-    assert_eq!(judge(&world, "n4", &[], &ban), Err(Abstains::NoVoice), "the target's own");
-    assert_eq!(judge(&world, "n1", &[], &ban), Ok(Ballot::ByEvidence(vec![accused(&world, "n4")])));
+    // The target's own agent may approve, although it is not counted in n.
+    for by in ["n1", "n4"] {
+        assert_eq!(
+            judge(&world, by, &[], &ban),
+            Ok(Ballot::ByEvidence(vec![accused(&world, "n4")]))
+        );
+    }
     assert_eq!(judge(&world, "stranger", &[], &ban), Err(Abstains::NoVoice));
     let halt = world.proposal(Kind::Halt, "member:n4", &["n4"], &[]);
     assert!(matches!(judge(&world, "n1", &[], &halt), Err(Abstains::NoProbe { .. })));

@@ -164,7 +164,13 @@ fn decided(
         tombstoned(&mut world);
     }
     let has_seat = kind == Kind::DeclareDead && params.contains(&"member n2");
-    let executors = if has_seat { &["n1", "n2"][..] } else { &["n1"] };
+    let executors = if has_seat {
+        &["n1", "n2"][..]
+    } else if kind == Kind::Readmit {
+        &["n2"]
+    } else {
+        &["n1"]
+    };
     let proposal = world.proposal(kind, target, executors, params);
     check(&proposal.param);
     assert!(!proposal.lacks_ttl(), "{kind}");

@@ -144,12 +144,15 @@ async fn a_rollback_that_is_done_is_answered_and_not_repeated() {
 
 #[tokio::test]
 async fn an_outdated_copy_of_the_journal_rolls_nothing_back() {
-    let mut action =
-        DecidedAction::of(Behaviour::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
+    // A ban is the exception: its rollback waits for no executor's verdict.
+    let isolation = || {
+        let (kind, params) = (Kind::IsolateMember, &["ttl-ms 600000"]);
+        DecidedAction::of(Behaviour::Harms, kind, "member:n3", &["n1"], params)
+    };
+    let mut action = isolation();
     action.cut_off_after_start().await;
     // The log knows of harm that this journal, an older copy, has not finished.
-    let copy =
-        DecidedAction::of(Behaviour::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
+    let copy = isolation();
     assert_eq!(outcome(copy.execute().await), (Answer::Applied, Effect::Harmful));
     action.world.outcome(&copy.report(1).await);
     action.reissued(1).await;
@@ -182,10 +185,12 @@ async fn an_executor_that_started_nothing_rolls_nothing_back() {
     action.stand_in.0.lock().await.before.clear();
     action.plays(Behaviour::Works);
     fs::write(&action.stage.target.effects, "somebody else's\n").expect("write");
-    assert_eq!(outcome(action.execute().await), nothing);
+    // The floors count a ban until every executor has found it lifted.
+    let found = (Answer::AlreadyApplied, Effect::Effective);
+    assert_eq!(outcome(action.execute().await), found);
     assert_eq!(action.stage.target.count(), 1, "not touched");
     action.reissued(2).await;
-    assert_eq!(outcome(action.execute().await), nothing, "and says so again");
+    assert_eq!(outcome(action.execute().await), found, "and says so again");
     assert_eq!(action.stage.target.count(), 1);
 }
 

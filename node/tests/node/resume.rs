@@ -100,8 +100,9 @@ async fn a_reboot_during_a_copy_waits_for_its_deadline_and_not_the_decisions_win
         () = has_started => {}
     }
     action.stage.executor.nonce = quorate_node::execute::nonce_under(b"another boot", [1; 16]);
-    // The deadlines come to 17 s, and the copy's to 22.5 s. The window has most of an hour left.
-    action.at(Span::from_secs(35));
+    // The deadlines come to 17 s, the copy's to 22.5 s, and the cluster's verdict to 20 s. The window
+    // has minutes left.
+    action.at(Span::from_secs(55));
     let early = action.execute().await;
     assert!(matches!(&early, Settled::Waits(why) if why.contains("rebooted")), "{early:?}");
     action.at(Span::from_secs(15));
@@ -243,8 +244,24 @@ async fn an_undo_waits_while_another_agent_acts_on_the_cluster() {
 }
 
 #[tokio::test]
-async fn an_undo_is_dropped_once_another_agent_has_changed_its_target() {
+async fn a_ban_that_another_agent_has_renewed_is_lifted_only_when_the_later_one_ends() {
     let (mut action, index) = banned_then("peer:x").await;
+    over(&mut action.world, 2, index, "n2");
+    action.believe();
+    assert_eq!((undone(&action).await, action.stage.target.count()), (0, 1));
+    action.at(Span::from_secs(60));
+    assert_eq!((undone(&action).await, action.stage.target.count()), (1, 0));
+}
+
+#[tokio::test]
+async fn an_undo_is_dropped_once_another_agent_has_changed_its_target() {
+    let (kind, target, params) = (Kind::IsolateMember, "member:n3", &["ttl-ms 60000"]);
+    let mut action = DecidedAction::of(Behaviour::Works, kind, target, &["n1"], params);
+    assert_eq!(outcome(action.execute().await), (Answer::Applied, Effect::Effective));
+    over(&mut action.world, 1, action.index, "n1");
+    let next = action.world.proposal(kind, target, &["n2"], params);
+    let index = action.world.decide(&next, None);
+    action.at(Span::from_secs(60));
     assert_eq!(undone(&action).await, 0, "that decision may still be void");
     over(&mut action.world, 2, index, "n2");
     action.believe();

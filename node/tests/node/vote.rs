@@ -383,10 +383,11 @@ async fn a_delayed_reading_is_dated_when_it_was_measured() {
     let facts = watch
         .until("its facts are sent", |told| {
             let facts = told.observations.last()?.statement.fact.iter().map(ToString::to_string);
-            Some(facts.collect::<Vec<_>>())
+            let facts: Vec<_> = facts.filter(|fact| fact.starts_with("member ")).collect();
+            (!facts.is_empty()).then_some(facts)
         })
         .await;
-    assert_eq!(facts, ["member n3 up", "version 4"]);
+    assert_eq!(facts, ["member n3 up"]);
     watch.end().await;
 }
 

@@ -137,8 +137,14 @@ impl Bans for Target {
 #[async_trait]
 impl Adapter for Target {
     fn describe(&self) -> Description {
-        let kinds =
-            vec![Kind::Restart, Kind::BanPeer, Kind::UnbanPeer, Kind::Quiesce, Kind::DeclareDead];
+        let kinds = vec![
+            Kind::Restart,
+            Kind::BanPeer,
+            Kind::UnbanPeer,
+            Kind::IsolateMember,
+            Kind::Quiesce,
+            Kind::DeclareDead,
+        ];
         let judges = vec![Kind::BanPeer];
         Description { system: "counter".into(), kinds, judges, gaps: Vec::new() }
     }
