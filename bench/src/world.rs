@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use quorate_attest::agent_statement::{Fact, Observe};
-use quorate_attest::charter::{BudgetLimit, Charter};
+use quorate_attest::charter::{BudgetLimit, Charter, Version};
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
 use quorate_attest::log_time::{LogTime, Span};
@@ -239,7 +239,8 @@ fn fixed_text() -> Result<String> {
         lines.push(format!("budget * {limited} 1000 1 0"));
     }
     lines.push("rule * ban-cap 1\nrule * grace 600000\nrule * min-healthy 3".to_owned());
-    lines.push(format!("rule * retry-cap {RETRY_CAP}\nrule * storm 50/60000\n"));
+    lines.push(format!("rule * retry-cap {RETRY_CAP}\nrule * storm 50/60000"));
+    lines.push(format!("rule * version {}\n", Version::LATEST));
     Ok(lines.join("\n"))
 }
 

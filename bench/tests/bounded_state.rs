@@ -1,7 +1,6 @@
 //! A coordinator's memory is bounded: ended decisions leave nothing in the state machine.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
@@ -75,8 +74,7 @@ fn operator_statements_alone_stop_growing_and_none_is_accepted_twice() {
     /// More than the log remembers of one operator.
     const FULL: u64 = 21_000;
     let World { charter, operators, .. } = World::of_fixed_keys().unwrap();
-    let (mut charter, now) = (charter.statement, LogTime::new(1_790_000_000_000).unwrap());
-    charter.set_version(Version::LATEST);
+    let (charter, now) = (charter.statement, LogTime::new(1_790_000_000_000).unwrap());
     let pause = |nth: u64| Pause {
         origin: charter.origin.clone(),
         epoch: charter.epoch,

@@ -88,7 +88,7 @@ impl DecisionMaker {
         self.client.open_proposal(OpenProposalRequest { text, ..Default::default() }).await?;
         let vote = Vote::on(&proposal, Verdict::Approve);
         // Under version 2 a majority of the operators decides a halt.
-        let need = if self.world.charter.statement.is_v2() { 2 } else { 3 };
+        let need = self.world.operators.len() / 2 + 1;
         let mut notes: Vec<Vec<u8>> = (self.world.operators.iter().take(need))
             .map(|operator| operator.signed(vote.clone()).to_bytes())
             .collect();

@@ -188,14 +188,13 @@ fn grow(charter: &mut Charter, count: usize) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::charter::{Limited, Version};
+    use quorate_attest::charter::Limited;
     use quorate_attest::log_time::Span;
 
     use super::*;
 
-    fn global_budget(version: Version, burst: u32, clusters: usize) -> (u32, u64) {
+    fn global_budget(burst: u32, clusters: usize) -> (u32, u64) {
         let mut charter = World::of_fixed_keys().unwrap().charter.statement;
-        charter.set_version(version);
         let at = charter.budget.iter().position(|line| line.limited == Limited::Global).unwrap();
         let limit = &mut charter.budget[at].limit;
         (limit.burst, limit.period) = (burst, Span::from_secs(600));
@@ -204,10 +203,9 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_global_budget_of_version_2_grows_with_the_fleet() {
-        assert_eq!(global_budget(Version::V2, 4, 10), (4, 600_000));
-        assert_eq!(global_budget(Version::V2, 4, 100), (40, 60_000));
-        assert_eq!(global_budget(Version::V2, 5, 100), (5, 600_000));
-        assert_eq!(global_budget(Version::V1, 4, 100), (4, 600_000));
+    fn only_the_default_global_budget_grows_with_the_fleet() {
+        assert_eq!(global_budget(4, 10), (4, 600_000));
+        assert_eq!(global_budget(4, 100), (40, 60_000));
+        assert_eq!(global_budget(5, 100), (5, 600_000));
     }
 }

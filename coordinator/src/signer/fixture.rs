@@ -3,7 +3,7 @@
 use quorate_attest::{
     charter::{
         AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy,
-        ClusterLine, Gate, Limited, MemberLine, OperatorLine, RuleLine,
+        ClusterLine, Gate, Limited, MemberLine, OperatorLine, RuleLine, Version,
     },
     history::History,
     id::{ClusterId, Digest, KeyName, NetworkName, Nonce, Origin},
@@ -53,7 +53,7 @@ pub(super) fn origin() -> Origin {
 
 pub(super) fn charter() -> Charter {
     let members = ["n1", "n2", "n3"];
-    Charter {
+    let mut charter = Charter {
         origin: origin(),
         epoch: Epoch::MIN,
         previous: None,
@@ -105,7 +105,9 @@ pub(super) fn charter() -> Charter {
             value: "1".parse().unwrap(),
         }],
         playbook: Vec::new(),
-    }
+    };
+    charter.set_version(Version::LATEST);
+    charter
 }
 
 fn class(

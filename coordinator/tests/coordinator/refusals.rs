@@ -1,8 +1,6 @@
 //! Requests that must be refused, each with its documented status and reason, over real TLS.
 
-use quorate_attest::{
-    charter::Version, proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict,
-};
+use quorate_attest::{proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict};
 use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CallError, Client},
@@ -190,8 +188,7 @@ async fn a_full_store_refuses_new_proposals_but_accepts_votes_and_the_start_of_a
     let deployment = Deployment::with(3, 0, |charter| {
         let mut cap = charter.rule[0].clone();
         (cap.rule, cap.value) = ("retry-cap".parse().unwrap(), "3/5/3600000".parse().unwrap());
-        charter.rule.push(cap);
-        charter.set_version(Version::V4);
+        charter.rule.insert(2, cap);
     });
     let mut running = deployment.start_all().await;
     let ana = deployment.client(Role::Operator, "ana");

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_attest::{
     charter::{
         AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy,
-        ClusterLine, Gate, Limited, MemberLine, OperatorLine, RuleLine,
+        ClusterLine, Gate, Limited, MemberLine, OperatorLine, RuleLine, Version,
     },
     id::Origin,
     key::{NoteSigner, VerifierKey},
@@ -17,7 +17,7 @@ use quorate_attest::{
 
 use super::{MEMBERS, cluster, network};
 
-/// The charter of coordinators with these keys: three members, thresholds as `quorate init` writes them,
+/// The charter of coordinators with these keys: the newest rules, three members, thresholds as `quorate init` writes them,
 /// budgets wide enough not to be met by accident.
 pub(super) fn of(
     coordinators: &[VerifierKey],
@@ -98,7 +98,11 @@ pub(super) fn of(
             budget(Limited::Class(Class::Local), 1_000, 1_000),
             budget(Limited::Target, 1_000, 1_000),
         ],
-        rule: vec![rule("freshness", "15000"), rule("min-healthy", "1")],
+        rule: vec![
+            rule("freshness", "15000"),
+            rule("min-healthy", "1"),
+            rule("version", &Version::LATEST.to_string()),
+        ],
         playbook: Vec::new(),
     }
 }

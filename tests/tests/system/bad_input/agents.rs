@@ -163,7 +163,7 @@ async fn a_claim_is_made_once_by_one_journal() {
     site.is_well().await;
 }
 
-fn observation(site: &Site, member: &str, sequence: u64, observed: LogTime) -> Vec<u8> {
+pub(crate) fn observation(site: &Site, member: &str, sequence: u64, observed: LogTime) -> Vec<u8> {
     let party = site.deployment.agent_party(member);
     let charter = site.charter();
     let fact = Fact {
@@ -176,7 +176,7 @@ fn observation(site: &Site, member: &str, sequence: u64, observed: LogTime) -> V
         .to_bytes()
 }
 
-async fn observe(
+pub(crate) async fn observe(
     site: &Site,
     by: &str,
     note: Vec<u8>,

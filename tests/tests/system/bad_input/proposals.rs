@@ -51,8 +51,17 @@ async fn a_proposal_that_could_never_be_decided_is_not_opened() {
         ("no text", Vec::new(), Delta::Untouched, CANONICAL),
         ("text past the limit", vec![b'a'; Proposal::BYTES_MAX + 1], Delta::Untouched, MALFORMED),
         (
-            "a reason that only version 2 allows",
-            with(&site, |p| p.reason = Sentence::from_text(&"a".repeat(257)).expect("a reason")),
+            "a reason past its limit",
+            replaced(
+                &site,
+                "
+reason ",
+                &format!(
+                    "
+reason {}",
+                    "a".repeat(Sentence::REASON_BYTES_MAX)
+                ),
+            ),
             Delta::Untouched,
             MALFORMED,
         ),

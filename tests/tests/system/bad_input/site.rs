@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
@@ -27,6 +27,8 @@ use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::wait;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
+
+use crate::bad_input::agents;
 
 /// How long the quorum may take for anything.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
@@ -91,10 +93,11 @@ impl Site {
 
     /// Like [`Self::of`], with these environment variables for the coordinators.
     pub(crate) async fn configured(size: Options, variables: &[(&str, String)]) -> Self {
-        // Version 2 decides nothing without agents that report, and reports would change the state that
+        // An executor that falls silent would get its decision cancelled, which changes the state that
         // these tests compare.
+        let freshness = Some(Span::from_secs(30 * 60));
         let mut deployment =
-            Options { adapter: Adapter::Counted, operators: 4, rules: Version::V1, ..size }.build();
+            Options { adapter: Adapter::Counted, operators: 4, freshness, ..size }.build();
         deployment.coordinators.values_mut().for_each(|it| it.process.runs_with(variables));
         deployment.start_coordinators();
         let leader = deployment.leader().await;
@@ -211,9 +214,13 @@ impl Site {
     }
 
     pub(crate) async fn decide(&self, target: &str) -> (Proposal, u64) {
+        // Nothing is decided for an executor that has not reported.
+        let note = agents::observation(self, "n1", now().get(), now());
+        let observed = agents::observe(self, "n1", note).await;
+        observed.unwrap_or_else(|status| panic!("{status}\n{}", self.deployment.logs()));
         let proposal = self.halt(target);
         self.open(&proposal).await;
-        for party in &self.operators[..3] {
+        for party in &self.operators[..=self.charter().operator.len() / 2] {
             let note = vote_note(party, &proposal, Verdict::Approve).to_bytes();
             let request = SubmitVoteRequest { note, ..Default::default() };
             let voted = VotesClient::new(self.operator(0)).submit_vote(request).await;

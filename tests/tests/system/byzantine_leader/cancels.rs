@@ -27,8 +27,7 @@ async fn certified_restart(stage: &Stage) -> Branch {
 
 /// Cancels decision 1 in favour of an operator's proposal. Returns the head that ends with the void.
 fn cancel(stage: &Stage, branch: &mut Branch) -> Checkpoint {
-    drop(branch.take(Body::Observe(stage.observation("n1", 2, &[("n1", "up"), ("n2", "up")]))));
-    stage.decide(branch, &stage.halt("service:a"), &stage.operators[..2]);
+    stage.decide(branch, &stage.halt("service:a"), stage.majority());
     let (cluster, size) = (stage.deployment.cluster.clone(), branch.size());
     drop(branch.take(Body::Cancel { cluster, number: DecisionNumber::MIN }));
     branch.checkpoint(size + 1)
@@ -45,7 +44,7 @@ async fn replace_states(stage: &Stage, branch: &Branch) {
 /// The control.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cancellation_of_a_certified_unclaimed_decision_is_cosigned() {
-    let stage = Stage::begin_v2().await;
+    let stage = Stage::begin().await;
     let mut branch = certified_restart(&stage).await;
     let head = cancel(&stage, &mut branch);
     replace_states(&stage, &branch).await;
@@ -54,7 +53,7 @@ async fn the_cancellation_of_a_certified_unclaimed_decision_is_cosigned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cancellation_of_an_uncertified_decision_is_not_cosigned() {
-    let mut stage = Stage::begin_v2().await;
+    let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     restart_of_n3(&stage, &mut branch);
     let head = cancel(&stage, &mut branch);
@@ -65,7 +64,7 @@ async fn the_cancellation_of_an_uncertified_decision_is_not_cosigned() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_hides_no_confirmed_claim_from_a_cosigner() {
-    let mut stage = Stage::begin_v2().await;
+    let mut stage = Stage::begin().await;
     let mut branch = certified_restart(&stage).await;
     let mut claimed = branch.clone();
     drop(claimed.take(Body::Claim(claim(&stage, 1))));

@@ -38,7 +38,7 @@ pub(crate) fn claim(stage: &Stage, process: u8) -> Signed<Claim> {
 async fn followers_do_not_relay_a_leaders_false_rejection_of_a_logged_claim() {
     let stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     drop(branch.take(Body::Claim(claim(&stage, 1))));
     stage.faulty.feed(&HONEST, &branch).await;
     stage.applied(branch.size(), &HONEST).await;

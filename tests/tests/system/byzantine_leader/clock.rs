@@ -3,20 +3,25 @@
 use std::time::Duration;
 
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::preflight;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Cause;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_core::Body;
 use quorate_tests::byzantine::branch::Branch;
-use quorate_tests::client::{Party, now, vote_note};
+use quorate_tests::client::{now, vote_note};
 
 use crate::byzantine_leader::stage::{HONEST, Stage};
 
-/// Opens a proposal and has `voters` approve it, in entries that are dated `time`.
-fn approve_at(branch: &mut Branch, time: LogTime, proposal: &Proposal, voters: &[Party]) {
+/// Opens a proposal and has a majority approve it, in entries that are dated `time`.
+fn approve_at(stage: &Stage, branch: &mut Branch, time: LogTime, proposal: &Proposal) {
+    drop(branch.take_at(time, stage.executor_reports(2, time)));
     drop(branch.take_at(time, Body::Open(proposal.clone())));
-    for voter in voters {
+    if preflight::is_required(&stage.deployment.charter.statement, proposal) {
+        drop(branch.take_at(time, stage.executor_is_ready(proposal, time)));
+    }
+    for voter in stage.majority() {
         drop(branch.take_at(time, Body::Vote(vote_note(voter, proposal, Verdict::Approve))));
     }
 }
@@ -28,7 +33,7 @@ async fn followers_refuse_entries_dated_an_hour_ahead() {
     let mut branch = stage.base.clone();
     let hour = Span::from_secs(3_600);
     let proposal = stage.halt("service:a");
-    approve_at(&mut branch, now().saturating_add(hour), &proposal, &stage.operators);
+    approve_at(&stage, &mut branch, now().saturating_add(hour), &proposal);
     let (index, _) = branch.decision();
     stage.faulty.give(&HONEST, &branch);
     for id in HONEST {
@@ -49,7 +54,7 @@ async fn followers_refuse_entries_dated_an_hour_ahead() {
     let proposal = stage.halt("service:b");
     let opened = stage.operators[0].open_proposal(&proposal).await;
     opened.unwrap_or_else(|error| panic!("{error}\n{}", stage.deployment.logs()));
-    for voter in &stage.operators {
+    for voter in stage.majority() {
         voter.vote(&proposal, Verdict::Approve).await.expect("a vote");
     }
     let number = stage.operators[0].decided(&proposal.id(), Duration::from_secs(30)).await;
@@ -79,7 +84,7 @@ async fn cosigners_refuse_a_decision_backdated_by_an_hour_after_an_idle_period()
         stage.faulty.feed_of(id).beats(50).await;
     }
     let proposal = stage.halt("service:a");
-    approve_at(&mut branch, before, &proposal, &stage.operators);
+    approve_at(&stage, &mut branch, before, &proposal);
     let (index, decision) = branch.decision();
     assert_eq!(decision.time, before, "dated back");
     stage.faulty.feed(&HONEST, &branch).await;
@@ -99,7 +104,7 @@ async fn cosigners_measure_the_veto_window_by_their_own_clocks() {
     let mut branch = stage.base.clone();
     drop(branch.take_at(before, Body::Found(charter.clone())));
     let proposal = stage.draft(&stage.operators[0], Kind::ActivateRegion, "region:east");
-    approve_at(&mut branch, before, &proposal, &stage.operators[..4]);
+    approve_at(&stage, &mut branch, before, &proposal);
     drop(branch.take(Body::Tick));
     let (index, decision) = branch.decision();
     assert!(decision.approved < now().saturating_sub(window), "dated back");

@@ -41,7 +41,7 @@ async fn a_followers_forgery_never_reaches_the_log() {
     let voter = &stage.operators[1];
     let name = voter.name.as_str();
     let forged = Body::Vote(stage.forged_vote(voter, &proposal));
-    let mut fact = stage.observation("n1", 1, &[("n1", "down")]);
+    let mut fact = stage.observation("n1", 2, &[("n1", "down")]);
     fact.lines[0].payload = vec![7; 64];
     let another = stage.halt("service:b");
     let support = Body::Support { coordinator: 2, version: MachineVersion(9) };
@@ -71,9 +71,7 @@ async fn a_followers_forgery_never_reaches_the_log() {
     // A genuine vote passes through any forwarder, because its signature gives the authority.
     let genuine = Body::Vote(vote_note(voter, &proposal, Verdict::Approve));
     stage.faulty.forwards(leader, &genuine, name).await.expect("a good vote");
-    for voter in [&stage.operators[0], &stage.operators[2]] {
-        voter.vote(&proposal, Verdict::Approve).await.expect("a vote");
-    }
+    stage.operators[0].vote(&proposal, Verdict::Approve).await.expect("a vote");
     let number = stage.operators[0].decided(&proposal.id(), WITHIN).await;
     let cluster = &stage.deployment.cluster;
     let decision = stage.operators[0].decision(cluster, number).await.expect("the decision");

@@ -18,12 +18,10 @@ async fn a_forged_vote_is_applied_by_all_and_cosigned_by_none() {
     let mut branch = stage.base.clone();
     let proposal = stage.halt("service:a");
     drop(branch.take(Body::Open(proposal.clone())));
-    for voter in &stage.operators[..2] {
-        drop(branch.take(Body::Vote(vote_note(voter, &proposal, Verdict::Approve))));
-    }
+    drop(branch.take(Body::Vote(vote_note(&stage.operators[0], &proposal, Verdict::Approve))));
     drop(branch.take(Body::Vote(stage.forged_vote(&stage.operators[2], &proposal))));
     let (index, decision) = branch.decision();
-    assert_eq!(decision.votes.lines.len(), 3, "M = 3, one of them forged");
+    assert_eq!(decision.votes.lines.len(), 2, "M = 2, one of them forged");
     stage.faulty.feed(&HONEST, &branch).await;
     stage.applied(branch.size(), &HONEST).await;
     let head = stage.leader_cosigns(&branch).await;
@@ -52,7 +50,7 @@ async fn a_decision_with_one_vote_too_few_gets_no_honest_cosignature() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let proposal = stage.halt("service:a");
-    let index = stage.decide(&mut branch, &proposal, &stage.operators);
+    let index = stage.decide(&mut branch, &proposal, stage.majority());
     let (_, mut decision) = branch.decision();
     decision.votes.lines.pop();
     let honest = branch.checkpoint(branch.size());
@@ -76,7 +74,7 @@ async fn a_decision_with_one_vote_too_few_gets_no_honest_cosignature() {
 async fn a_redated_leaf_gets_no_honest_cosignature() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    let index = stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    let index = stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     stage.faulty.feed(&HONEST, &branch).await;
     let (_, honest) = branch.decision();
     stage.cosigned(&branch.checkpoint(branch.size()), &HONEST).await;

@@ -10,8 +10,8 @@ use crate::byzantine_leader::stage::{HONEST, Stage};
 async fn at_most_one_of_two_forked_decisions_is_certified() {
     let mut stage = Stage::begin().await;
     let (mut first, mut second) = (stage.base.clone(), stage.base.clone());
-    let index = stage.decide(&mut first, &stage.halt("service:a"), &stage.operators);
-    assert_eq!(index, stage.decide(&mut second, &stage.halt("service:b"), &stage.operators));
+    let index = stage.decide(&mut first, &stage.halt("service:a"), stage.majority());
+    assert_eq!(index, stage.decide(&mut second, &stage.halt("service:b"), stage.majority()));
     let size = first.size();
     let heads = [first.checkpoint(size), second.checkpoint(size)];
     assert_ne!(heads[0].root, heads[1].root);
@@ -50,7 +50,7 @@ async fn at_most_one_of_two_forked_decisions_is_certified() {
 async fn a_number_is_never_used_twice() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    let index = stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    let index = stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     stage.faulty.feed(&HONEST, &branch).await;
     let head = stage.leader_cosigns(&branch).await;
     stage.cosigned(&head, &[1, 2, 3, 4]).await;
@@ -58,7 +58,7 @@ async fn a_number_is_never_used_twice() {
 
     // The state machine never reuses a number, so the leader writes the leaf itself, with valid approvals.
     let mut other = stage.base.clone();
-    stage.decide(&mut other, &stage.halt("service:b"), &stage.operators);
+    stage.decide(&mut other, &stage.halt("service:b"), stage.majority());
     let (_, mut decision) = other.decision();
     assert_eq!(decision.number, accepted.decision.number, "the same token");
     decision.time = accepted.decision.time;

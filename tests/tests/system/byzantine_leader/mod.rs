@@ -25,7 +25,7 @@ async fn an_honest_leaders_decision_is_certified() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let proposal = stage.halt("service:a");
-    let index = stage.decide(&mut branch, &proposal, &stage.operators);
+    let index = stage.decide(&mut branch, &proposal, stage.majority());
     stage.faulty.feed(&HONEST, &branch).await;
     let head = stage.leader_cosigns(&branch).await;
     stage.cosigned(&head, &stage.everybody()).await;

@@ -39,7 +39,7 @@ fn forged(stage: &Stage, statement: &Refusal, by: u64) -> Signed<Refusal> {
 async fn two_refusals_of_four_do_not_void_a_decision() {
     let stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     let statement = refusal(&stage, &branch);
     let two = vec![stage.faulty.refuses(statement.clone()), forged(&stage, &statement, 2)];
     let one_short = |outcome: &Outcome| {
@@ -61,7 +61,7 @@ async fn two_refusals_of_four_do_not_void_a_decision() {
 async fn a_decision_before_a_void_on_forged_refusals_is_never_cosigned() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    let index = stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    let index = stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     void(&stage, &mut branch);
     assert_eq!(branch.size(), 3, "charter, decision, void");
     stage.faulty.feed(&HONEST, &branch).await;
@@ -101,7 +101,7 @@ fn void(stage: &Stage, branch: &mut Branch) {
 async fn a_certified_decision_is_never_void() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     stage.faulty.feed(&HONEST, &branch).await;
     let alone = branch.checkpoint(2);
     stage.cosigned(&alone, &HONEST).await;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use borsh::to_vec;
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_core::{Body, Machine};
+use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::robustness::disk::FailingSync;
 use quorate_tests::wait;
 
@@ -12,16 +13,18 @@ use crate::byzantine_leader::stage::{HONEST, Stage, WITHIN};
 use crate::byzantine_leader::withheld::restart_of_n3;
 
 /// The state in which the journal of `agent` is enrolled as `instance`, though no operator signed so:
-/// a copy of its disk could claim. Enrolments are the last thing in a ledger, and there are none.
-fn with_false_enrolment(machine: &Machine, agent: &KeyName, instance: JournalInstance) -> Vec<u8> {
+/// a copy of its disk could claim. The ledger stores the enrolments, of which there are none, after the
+/// time of the newest decision.
+fn with_false_enrolment(branch: &Branch, agent: &KeyName, instance: JournalInstance) -> Vec<u8> {
+    let (machine, (_, decision)) = (branch.machine(), branch.decision());
     let ledger = machine.state().ledger().expect("it has begun");
     let (honest, state) = (to_vec(ledger).expect("bytes"), machine.snapshot());
-    let at = state.windows(honest.len()).position(|part| part == honest).expect("the ledger");
-    let end = at + honest.len();
-    assert_eq!(state[end - 4..end], 0_u32.to_le_bytes(), "nobody is enrolled");
+    let nobody = to_vec(&(vec![(decision.cluster, decision.time)], 0_u32)).expect("bytes");
+    let end = find(&state, &honest) + find(&honest, &nobody) + nobody.len();
     let enrolled = to_vec(&vec![(agent.clone(), instance)]).expect("bytes");
     let forged = [&state[..end - 4], &enrolled, &state[end..]].concat();
     let machine = Machine::restore(&forged).expect("a state that can be restored");
+    assert!(machine.state().ledger().is_some_and(|it| it.enrolled(agent).is_some()));
     assert_eq!(
         machine.state().ledger().map(|it| it.history().head()),
         Some(ledger.history().head())
@@ -29,13 +32,19 @@ fn with_false_enrolment(machine: &Machine, agent: &KeyName, instance: JournalIns
     forged
 }
 
-/// The state without what its one decision rested on: the last thing in it.
+/// The state without what its one decision rested on.
 fn without_inputs(machine: &Machine, cluster: &ClusterId) -> Vec<u8> {
     let inputs = machine.state().decided_on(cluster).expect("it runs").clone();
     let (said, state) = (to_vec(&vec![(cluster, inputs)]).expect("bytes"), machine.snapshot());
-    let forged = [state.strip_suffix(&said[..]).expect("the last thing"), &[0; 4]].concat();
+    let at = find(&state, &said);
+    let forged = [&state[..at], &[0; 4], &state[at + said.len()..]].concat();
     assert!(Machine::restore(&forged).is_ok(), "a state that can be restored");
     forged
+}
+
+/// Returns where `part` last occurs in `bytes`.
+fn find(bytes: &[u8], part: &[u8]) -> usize {
+    bytes.windows(part.len()).rposition(|window| window == part).expect("a part of the state")
 }
 
 /// The same way, no lie: the snapshot is taken, and what it ends in is cosigned.
@@ -110,9 +119,9 @@ async fn a_snapshot_hides_no_fact_that_contradicts_a_decision() {
 async fn a_ledger_that_contradicts_its_leaves_stops_cosigning() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
-    let index = stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
+    let index = stage.decide(&mut branch, &stage.halt("service:a"), stage.majority());
     let instance = JournalInstance::from_bytes([7; 16]);
-    let forged = with_false_enrolment(branch.machine(), &stage.agent("n1").name, instance);
+    let forged = with_false_enrolment(&branch, &stage.agent("n1").name, instance);
     for id in HONEST {
         stage.faulty.sends_snapshot(id, &branch, &forged).await.expect("it is taken");
     }

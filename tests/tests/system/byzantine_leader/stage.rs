@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Fact, Observe};
 use quorate_attest::certificate::CertificateRefused;
-use quorate_attest::charter::Version;
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::id::{KeyName, Nonce};
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::preflight::{self, Check, CheckResult, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::remediation::Kind;
@@ -36,12 +36,14 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(30);
 const ELECTED_WITHIN: Duration = Duration::from_secs(200);
 /// The Byzantine leader's term.
 const TERM: u64 = 1;
+/// One observation keeps the executor from counting as silent for a whole test.
+const FRESHNESS: Span = Span::from_secs(30 * 60);
 
 /// The Byzantine leader, its honest followers and all keys.
 pub(crate) struct Stage {
     pub(crate) deployment: Deployment,
     pub(crate) faulty: ByzantineCoordinator,
-    /// The common log, which has only the charter.
+    /// The common log, whose only leaf is the charter. The executor has reported, with the sequence 1.
     pub(crate) base: Branch,
     pub(crate) operators: Vec<Party>,
 }
@@ -49,17 +51,10 @@ pub(crate) struct Stage {
 impl Stage {
     /// Returns once the Byzantine coordinator leads and all honest ones have cosigned the charter's head.
     pub(crate) async fn begin() -> Self {
-        Self::found(Self::unfounded(3).await).await
-    }
-
-    /// Begins under rules version 2, where the test has to keep the executors' observations fresh.
-    pub(crate) async fn begin_v2() -> Self {
-        Self::found(Self::elect(3, Version::V2).await).await
-    }
-
-    async fn found(stage: Self) -> Self {
+        let stage = Self::unfounded(3).await;
         let honest = stage.deployment.charter.clone();
-        let base = Branch::founded(TERM, &honest);
+        let mut base = Branch::founded(TERM, &honest);
+        drop(base.take(stage.executor_reports(1, now())));
         let stage = Self { base, ..stage };
         stage.faulty.feed(&HONEST, &stage.base).await;
         stage.cosigned(&stage.base.checkpoint(1), &HONEST).await;
@@ -68,11 +63,8 @@ impl Stage {
 
     /// Returns once the Byzantine coordinator leads an empty log.
     pub(crate) async fn unfounded(operators: usize) -> Self {
-        Self::elect(operators, Version::V1).await
-    }
-
-    async fn elect(operators: usize, rules: Version) -> Self {
-        let options = Options { adapter: Adapter::Counted, operators, rules, ..Options::of(4) };
+        let freshness = Some(FRESHNESS);
+        let options = Options { adapter: Adapter::Counted, operators, freshness, ..Options::of(4) };
         let mut deployment = options.build();
         for coordinator in deployment.coordinators.values() {
             be_patient(&coordinator.folder.join("coordinator.toml"));
@@ -90,7 +82,18 @@ impl Stage {
         }
     }
 
-    /// `halt` of a target, which needs the approval of all three operators (M = 3).
+    /// Returns an observation of the executor n1, without which nothing is decided for it.
+    pub(crate) fn executor_reports(&self, sequence: u64, observed: LogTime) -> Body {
+        let said = self.observation("n1", sequence, &[("n1", "up"), ("n2", "up")]).statement;
+        Body::Observe(self.agent("n1").signer().signed(Observe { observed, ..said }))
+    }
+
+    /// Returns the fewest operators who decide.
+    pub(crate) fn majority(&self) -> &[Party] {
+        &self.operators[..=self.operators.len() / 2]
+    }
+
+    /// `halt` of a target, which needs the approval of two of the three operators (M = 2).
     pub(crate) fn halt(&self, target: &str) -> Proposal {
         self.draft(&self.operators[0], Kind::Halt, target)
     }
@@ -168,10 +171,21 @@ impl Stage {
     /// The honest way from a proposal to its decision: opened, approved by these.
     pub(crate) fn decide(&self, branch: &mut Branch, proposal: &Proposal, voters: &[Party]) -> u64 {
         drop(branch.take(Body::Open(proposal.clone())));
+        if preflight::is_required(&self.deployment.charter.statement, proposal) {
+            drop(branch.take(self.executor_is_ready(proposal, now())));
+        }
         for voter in voters {
             drop(branch.take(Body::Vote(vote_note(voter, proposal, Verdict::Approve))));
         }
         branch.decision().0
+    }
+
+    /// Returns the executor's preflight of an open proposal, which passes.
+    pub(crate) fn executor_is_ready(&self, proposal: &Proposal, time: LogTime) -> Body {
+        let agent = self.agent("n1");
+        let mut preflight = Preflight::of(proposal, agent.name.clone(), Purpose::Opened, time);
+        preflight.check.push(Check::new(CheckResult::Passed, "witness", "taken"));
+        Body::Preflight(agent.signer().signed(preflight))
     }
 
     pub(crate) fn veto(&self, by: &Party, proposal: &Proposal) -> Signed<Veto> {

@@ -22,7 +22,7 @@ fn stop(stage: &Stage) -> Signed<Observe> {
 
 /// Appends an approved declaration: n1 survives, n2 is fenced by that stop, and n3 by attestation.
 fn declared(stage: &Stage, branch: &mut Branch, stop: Signed<Observe>) -> u64 {
-    drop(branch.take(Body::Observe(stage.observation("n1", 1, &[("n1", "up")]))));
+    drop(branch.take(Body::Observe(stage.observation("n1", 2, &[("n1", "up")]))));
     drop(branch.take(Body::Observe(stop)));
     drop(branch.take(Body::Observe(stage.observation("n3", 1, &[("n3", "down")]))));
     let target = format!("cluster:{}", stage.deployment.cluster);

@@ -13,8 +13,6 @@ use crate::byzantine_leader::stage::{HONEST, Stage, WITHIN};
 
 /// `restart` of n3, approved by the agents of n1 and n2, by facts that say n3 is down.
 pub(crate) fn restart_of_n3(stage: &Stage, branch: &mut Branch) -> u64 {
-    let up = [("n1", "up"), ("n2", "up")];
-    drop(branch.take(Body::Observe(stage.observation("n1", 1, &up))));
     drop(branch.take(Body::Observe(stage.observation("n3", 1, &[("n3", "down")]))));
     let agents: Vec<Party> = ["n1", "n2"].map(|member| stage.agent(member)).into();
     let proposal = stage.draft(&agents[0], Kind::Restart, "member:n3");
@@ -62,7 +60,6 @@ async fn a_forged_observation_does_not_mask_a_signed_contradicting_one() {
     let mut branch = stage.base.clone();
     let mut forged = stage.observation("n3", 1_000, &[("n3", "down")]);
     forged.lines[0].payload = vec![7; 64];
-    drop(branch.take(Body::Observe(stage.observation("n1", 1, &[("n1", "up"), ("n2", "up")]))));
     drop(branch.take(Body::Observe(forged)));
     let agents: Vec<Party> = ["n1", "n2"].map(|member| stage.agent(member)).into();
     let proposal = stage.draft(&agents[0], Kind::Restart, "member:n3");
@@ -95,13 +92,13 @@ async fn a_busy_coordinator_cosigns_again_once_others_certify_a_decision_it_refu
     assert!(signed.is_some(), "coordinator 4 does not cosign\n{}", stage.deployment.logs());
 }
 
-/// All three operators approve. One then vetoes, and only the honest coordinators receive that.
+/// Two operators approve. The third vetoes, and only the honest coordinators receive that.
 pub(crate) async fn vetoed(stage: &Stage, branch: &mut Branch) -> u64 {
     let proposal = stage.halt("service:a");
     drop(branch.take(Body::Open(proposal.clone())));
     stage.faulty.feed(&HONEST, branch).await;
     stage.sends_veto(&stage.operators[2], &proposal).await;
-    for voter in &stage.operators {
+    for voter in stage.majority() {
         drop(branch.take(Body::Vote(vote_note(voter, &proposal, Verdict::Approve))));
     }
     branch.decision().0

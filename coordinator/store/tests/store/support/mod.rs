@@ -3,11 +3,12 @@
 pub(crate) mod picture;
 
 use std::path::Path;
+use std::sync::LazyLock;
 
 use futures::stream;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
 use openraft::type_config::TypeConfigExt;
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::{Digest, KeyName, Nonce, Origin};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey, VerifierKey};
 use quorate_attest::log_time::LogTime;
@@ -25,9 +26,22 @@ pub(crate) const NODE: u64 = 1;
 const CHARTER: &[u8] =
     include_bytes!("../../../../../proto/attest/tests/vectors/examples/charter.leaf");
 
-/// The charter every history here begins with.
+/// The charter every history here begins with: that of the test vectors, under the newest rules.
 pub(crate) fn charter() -> Signed<Charter> {
-    Signed::parse(CHARTER).unwrap()
+    static SIGNED: LazyLock<Signed<Charter>> = LazyLock::new(|| {
+        let mut charter = Signed::<Charter>::parse(CHARTER).unwrap().statement;
+        charter.set_version(Version::LATEST);
+        let lines = charter.operator.iter().map(|line| operator(line.key.name()).sign(&charter));
+        let lines = lines.collect();
+        Signed::new(charter, lines)
+    });
+    SIGNED.clone()
+}
+
+/// An operator of the test vectors.
+fn operator(name: &KeyName) -> NoteSigner {
+    let seed = [b"quorate test key, do not use: ", name.as_str().as_bytes(), &[1]].concat();
+    NoteSigner::new(name.clone(), SecretKey::from_seed((*Digest::of(&seed).as_bytes()).into()))
 }
 
 /// The origin of every store here.
@@ -88,11 +102,7 @@ pub(crate) fn found() -> Command {
 /// One operator pauses automation: one leaf. Different numbers make different leaves.
 pub(crate) fn pause(number: u64) -> Command {
     let charter = charter().statement;
-    let operator = charter.operator[0].key.name().clone();
-    let mut seed = b"quorate test key, do not use: ".to_vec();
-    seed.extend_from_slice(operator.as_str().as_bytes());
-    seed.push(1);
-    let secret = SecretKey::from_seed((*Digest::of(&seed).as_bytes()).into());
+    let signer = operator(charter.operator[0].key.name());
     let mut nonce = [0; 16];
     nonce[..8].copy_from_slice(&number.to_be_bytes());
     let statement = Pause {
@@ -105,7 +115,7 @@ pub(crate) fn pause(number: u64) -> Command {
         expires: at(number + 600),
         nonce: Nonce::from_bytes(nonce),
     };
-    let signed = NoteSigner::new(operator, secret).signed(statement);
+    let signed = signer.signed(statement);
     Command::internal(at(number), Body::Pause(signed))
 }
 
