@@ -28,11 +28,7 @@ pub async fn decide(deployment: &Deployment, target: &str, member: &str) -> (Pro
     if let Err(error) = first.open_proposal(&proposal).await {
         panic!("{target} is not proposed: {error}\n{}", deployment.logs());
     }
-    let need = if deployment.charter.statement.is_v2() {
-        (deployment.operators.len() / 2 + 1).max(2)
-    } else {
-        deployment.operators.len() * 2 / 3 + 1
-    };
+    let need = (deployment.operators.len() / 2 + 1).max(2);
     for id in &deployment.operators[..need] {
         if let Err(error) = deployment.operator(id).vote(&proposal, Verdict::Approve).await {
             panic!("the vote of {id} is not counted: {error}\n{}", deployment.logs());

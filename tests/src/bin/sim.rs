@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::{ArgGroup, Parser};
-use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::MutantResult;
 use quorate_tests::mutants::{ALL, Mutant, of_disks, of_lifecycle};
@@ -63,10 +62,6 @@ struct Options {
     /// Omit Byzantine coordinators, restored disks and declarations
     #[arg(long)]
     honest: bool,
-    /// The version of the charter's rules [default: 1]
-    #[arg(long, value_name = "N")]
-    #[arg(value_parser = |n: &str| n.parse().ok().and_then(Version::from_number).ok_or("unknown"))]
-    rules: Option<Version>,
     /// Use the defaults of `quorate init` and the real voter, lose all hosts but one, and have two operators recover
     #[arg(long)]
     recovery: bool,
@@ -74,14 +69,14 @@ struct Options {
     #[arg(long, requires = "recovery", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=60))]
     storms: Option<u32>,
     /// Play a random story of replaced hosts, new keys, restores, recoveries and returning disks
-    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery"])]
+    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "recovery"])]
     lifecycle: bool,
     /// Bring members back on emptied, rolled-back and foreign disks, and check their starts and the signed loss
-    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery", "lifecycle"])]
+    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "recovery", "lifecycle"])]
     disks: bool,
     /// Run N organisations, from 4 to 7, of which (N - 1) / 3 use all their keys freely
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(4..=7))]
-    #[arg(conflicts_with_all = ["scene", "honest", "rules", "recovery", "lifecycle", "disks", "mutants"])]
+    #[arg(conflicts_with_all = ["scene", "honest", "recovery", "lifecycle", "disks", "mutants"])]
     parties: Option<u64>,
     /// Print the result as one line of JSON
     #[arg(long)]
@@ -107,21 +102,12 @@ impl Options {
         if self.recovery {
             // The storm rule holds automation back during a deployment's first minute.
             let storm = self.storm.map_or(usual.storm * 3, Duration::from_secs);
-            let (rules, storms) = (Version::LATEST, self.storms.unwrap_or(usual.storms));
-            return RunOptions {
-                storm,
-                is_honest: true,
-                rules,
-                is_recovery: true,
-                storms,
-                ..usual
-            };
+            let storms = self.storms.unwrap_or(usual.storms);
+            return RunOptions { storm, is_honest: true, is_recovery: true, storms, ..usual };
         }
-        let rules = self.rules.unwrap_or(usual.rules);
         RunOptions {
             storm,
             is_honest: self.honest,
-            rules,
             is_lifecycle: self.lifecycle,
             is_disks: self.disks,
             parties: self.parties,
@@ -242,7 +228,7 @@ fn row_suffix(options: &Options) -> String {
     } else if options.recovery {
         "-recovery".to_owned()
     } else {
-        options.rules.map(|rules| format!("-rules-{}", rules.number())).unwrap_or_default()
+        String::new()
     }
 }
 

@@ -1,6 +1,16 @@
 //! **authority**: every effect has enough validators' signatures on one proposal, and k cosignatures on the log.
+//!
+//! Without parties, these are enough:
+//!
+//! * A decision of the class `cluster` or above has the class's threshold of agents, or more than half of the
+//!   operators' keys and at least two. A mixture that is smaller than both is not enough.
+//! * A loss or an irreversible decision has more than half of the operators with full rights. One is enough for a start
+//!   that gives nothing up.
+//! * A proposal that half of the operators have rejected is not decided afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::vote::Verdict;
 
 use super::bans::Bans;
 use super::text::{Key, Leaf, Part};
@@ -17,6 +27,8 @@ pub(super) struct Authority {
     voted: BTreeSet<String>,
     /// Those of them that got an override afterwards.
     overridden_late: BTreeSet<String>,
+    /// The voters whose rejection of a proposal was acknowledged.
+    rejecting: BTreeMap<String, BTreeSet<String>>,
     bans: Bans,
     /// The proposal of the newest decision.
     newest: Part,
@@ -53,8 +65,14 @@ impl Guarantee for Authority {
                 self.tombstones.retain(|member, _| !(lifts && returning.contains(member)));
                 Ok(())
             }
-            Event::Acknowledged(Act::Vote { proposal, .. }) => {
+            Event::Acknowledged(Act::Vote { proposal, voter, verdict }) => {
                 self.voted.insert(proposal.to_string());
+                if *verdict == Verdict::Reject {
+                    self.rejecting
+                        .entry(proposal.to_string())
+                        .or_default()
+                        .insert(voter.to_string());
+                }
                 Ok(())
             }
             Event::Leaf(leaf) if leaf.kind() == "override" => {
@@ -102,47 +120,11 @@ impl Authority {
             // The checker of *consent* counts them.
             return Ok(());
         }
-        let kind = proposal.word("kind");
-        let ((observers, targets), operators) = (self.observers(proposal), self.operators());
-        let is_v2 = self.charter.is_version_2();
-        let approving = votes.signers(&operators).len();
-        let mut voices = votes.signers(&observers).len() + approving;
-        let mut policy = self.policy(class(kind), leaf.word("cluster"));
-        if is_v2 && !observers.is_empty() {
-            voices += votes.signers(&targets).len();
-        } else if is_v2 && kind != "abandon" {
-            policy = Policy { numerator: 1, denominator: 2, min: policy.min.max(2), ..policy };
-        }
         self.newest = proposal.clone();
-        let keeps_all =
-            proposal.params("dead").next().is_none() && proposal.params("accept-loss").eq(["0"]);
-        if proposal.returning().is_some() && keeps_all {
-            policy.operators = 1;
-        }
-        let electorate = match class(kind) {
-            _ if observers.is_empty() => operators.len(),
-            "irreversible" => observers.len() + operators.len(),
-            _ => observers.len(),
-        };
-        let need = policy.min.max(electorate * policy.numerator / policy.denominator + 1);
+        let counted = self.count(proposal, votes).and_then(|()| self.is_not_rejected(proposal));
+        counted.map_err(|why| format!("decision {number} ({}) {why}", proposal.word("kind")))?;
         if self.overridden_late.contains(&proposal.digest()) {
             return Err(format!("decision {number} counts votes from before its override"));
-        }
-        let is_undo = matches!(kind, "unban-peer" | "unisolate-member");
-        let alone = if is_undo { operators.len() / 2 + 1 } else { operators.len() };
-        let win_alone = self.charter.is_version_3()
-            && matches!(class(kind), "local" | "cluster")
-            && approving >= policy.min.max(2).max(alone);
-        if (voices < need && !win_alone) || approving < policy.operators {
-            return Err(format!(
-                "decision {number} ({kind}) has {voices} of {need} approvals, {approving} of {} operators",
-                policy.operators
-            ));
-        }
-        if is_v2 && approving == 0 && super::budget::is_planned(proposal) {
-            return Err(format!(
-                "decision {number} is a planned restart that no operator approved"
-            ));
         }
         let gone = proposal.words("param").filter_map(|param| {
             let (key, value) = param.split_once(' ')?;
@@ -160,6 +142,56 @@ impl Authority {
         Ok(())
     }
 
+    /// Checks that `votes` are enough for `proposal`.
+    fn count(&self, proposal: &Part, votes: &Part) -> Result<(), String> {
+        let class = class(proposal.word("kind"));
+        let policy = self.policy(class, proposal.word("cluster"));
+        let ((observers, targets), keys) = (self.observers(proposal), self.operators());
+        let full: Vec<Key> = keys.iter().filter(|key| self.has_full_rights(key)).cloned().collect();
+        let (people, people_with_rights) = (votes.signers(&keys).len(), votes.signers(&full).len());
+        let agents = votes.signers(&observers).len() + votes.signers(&targets).len();
+        let threshold = policy.min.max(observers.len() * policy.numerator / policy.denominator + 1);
+        let voices = if class == "local" { agents + people } else { agents };
+        let is_measured = !observers.is_empty() && voices >= threshold;
+        let by_people = people * 2 > keys.len() && people >= policy.min.max(2);
+        if !is_measured && !by_people {
+            return Err(format!(
+                "has {agents} of {threshold} agents, and {people} of {} operators",
+                keys.len()
+            ));
+        }
+        let gives_nothing_up = proposal.returning().is_some()
+            && proposal.params("dead").chain(proposal.params("former")).next().is_none()
+            && proposal.params("accept-loss").eq(["0"]);
+        let has_loss = proposal.params("accept-loss").any(|loss| loss != "0");
+        let need = if gives_nothing_up {
+            1
+        } else if has_loss || class == "irreversible" {
+            policy.operators.max(full.len() / 2 + 1)
+        } else {
+            policy.operators.max(usize::from(super::budget::is_planned(proposal)))
+        };
+        if people_with_rights < need {
+            return Err(format!("has {people_with_rights} of {need} operators with full rights"));
+        }
+        Ok(())
+    }
+
+    fn is_not_rejected(&self, proposal: &Part) -> Result<(), String> {
+        let Some(voters) = self.rejecting.get(&proposal.digest()) else { return Ok(()) };
+        let keys = self.operators();
+        let rejecting = keys.iter().filter(|key| voters.contains(&key.name)).count();
+        if rejecting * 2 < keys.len() {
+            return Ok(());
+        }
+        Err(format!("was rejected by {rejecting} of {} operators", keys.len()))
+    }
+
+    fn has_full_rights(&self, operator: &Key) -> bool {
+        let id = operator.name.rsplit('/').next().unwrap_or_default();
+        self.charter.words("rule").all(|rule| rule != format!("* rights-{id} vote"))
+    }
+
     fn operators(&self) -> Vec<Key> {
         let lines = self.charter.words("operator").filter_map(|line| line.split(' ').nth(1));
         lines.filter_map(Key::read).collect()
@@ -170,10 +202,11 @@ impl Authority {
     fn observers(&self, proposal: &Part) -> (Vec<Key>, Vec<Key>) {
         let kind = proposal.word("kind");
         let (mut counted, mut targets) = (Vec::new(), Vec::new());
-        let target = proposal.word("target").strip_prefix("member:").unwrap_or_default();
-        let is_listed = |set, member| {
-            self.charter.is_version_2() && proposal.params(set).any(|listed| listed == member)
-        };
+        // However the target is spelled, it ends in the member's name, which is also its agent's.
+        let target = proposal.word("target").rsplit([':', '/']).next().unwrap_or_default();
+        // The members that a start stops come back with their data.
+        let is_start = proposal.returning().is_some();
+        let is_listed = |set, member| proposal.params(set).any(|listed| listed == member);
         for line in self.charter.words("agent").filter(|_| !UNPROBED.contains(&kind)) {
             let words: Vec<&str> = line.split(' ').collect();
             let [cluster, member, "observer", vkey] = words[..] else { continue };
@@ -181,7 +214,8 @@ impl Authority {
             if cluster != proposal.word("cluster") || is_dead {
                 continue;
             }
-            let own = (class(kind) != "local" && member == target) || is_listed("fenced", member);
+            let own = (class(kind) != "local" && member == target)
+                || (!is_start && is_listed("fenced", member));
             (if own { &mut targets } else { &mut counted }).extend(Key::read(vkey));
         }
         (counted, targets)

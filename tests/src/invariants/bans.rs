@@ -37,7 +37,7 @@ impl Bans {
         let is_applied = matches!(report.word("answer"), "applied" | "already-applied");
         match (kind.as_str(), report.word("effect")) {
             ("ban-peer", "effective") => drop(self.effective.insert(id.to_owned())),
-            ("ban-peer", "ineffective") if self.charter.is_version_3() && is_applied => {
+            ("ban-peer", "ineffective") if is_applied => {
                 self.effective.insert(id.to_owned());
             }
             ("ban-peer", "harmful") => {

@@ -39,7 +39,7 @@ pub(super) struct Budget {
     charter: Part,
     /// The latest time in any leaf since the last reset.
     now: u64,
-    /// Under version 2, what is exempt: `join <cluster> <target>` and `declare <cluster> <target>`.
+    /// What is exempt: `join <cluster> <target>` and `declare <cluster> <target>`.
     exempt: BTreeSet<String>,
     /// For each cluster, the height of the newest view change and the targets that had one there.
     stalls: BTreeMap<String, (String, BTreeSet<String>)>,
@@ -75,12 +75,12 @@ impl Guarantee for Budget {
                 let before = std::mem::replace(&mut self.limits, limits(&leaf.parts[0]));
                 self.charter = leaf.parts[0].clone();
                 // Used budget is rescaled to the new limits, so windows count from here.
-                if self.charter.is_version_2() && before != self.limits {
+                if before != self.limits {
                     self.spent.clear();
                     self.quiet.clear();
                 }
             }
-            "override" if leaf.word("rule") == "budget" && self.charter.is_version_2() => {
+            "override" if leaf.word("rule") == "budget" => {
                 self.lifted.insert(leaf.word("scope").to_owned());
             }
             "decision" => return self.decided(leaf),
@@ -130,31 +130,28 @@ impl Budget {
         }
     }
 
-    /// Returns whether a decision is exempt under version 2, and notes what it exempts in turn.
+    /// Returns whether a decision is exempt, and notes what it exempts in turn.
     fn exempts(&mut self, proposal: &Part) -> bool {
         let [cluster, kind, target] = ["cluster", "kind", "target"].map(|key| proposal.word(key));
         let (join, declare) =
             (format!("join {cluster} {target}"), format!("declare {cluster} {target}"));
         let named = proposal.params("dead").chain(proposal.params("fenced"));
         self.exempt.extend(named.map(|member| format!("join {cluster} member:{member}")));
-        let is_v3 = self.charter.is_version_3();
         let isolates = (kind == "isolate-member"
             || kind == "failover" && proposal.params("gate").any(|gate| gate == "closed"))
             && proposal.params("ttl-ms").next().is_none();
         match (kind, proposal.params("height").next()) {
-            _ if isolates && is_v3 => {
+            _ if isolates => {
                 self.exempt.insert(join);
                 false
             }
-            ("restart", _) => {
-                self.charter.is_version_4() && proposal.params("crashed").any(|it| it == "yes")
-            }
-            ("unisolate-member", _) => is_v3 && self.exempt.contains(&join),
+            ("restart", _) => proposal.params("crashed").any(|it| it == "yes"),
+            ("unisolate-member", _) => self.exempt.contains(&join),
             ("ban-peer", _) => {
                 self.banned.insert(format!("{cluster} {target}"));
                 false
             }
-            ("unban-peer", _) => is_v3 && self.banned.contains(&format!("{cluster} {target}")),
+            ("unban-peer", _) => self.banned.contains(&format!("{cluster} {target}")),
             ("remove-member", _) => {
                 self.exempt.insert(join);
                 false
@@ -191,8 +188,7 @@ impl Budget {
         if is_candidate(proposal) && self.harmed.contains(leaf.word("cluster")) {
             return Err(format!("decision {number} tries another validator after harm"));
         }
-        let is_v2 = self.charter.is_version_2();
-        if self.exempts(proposal) && is_v2 {
+        if self.exempts(proposal) {
             self.free.insert(proposal.digest());
             return Ok(());
         }
@@ -200,10 +196,10 @@ impl Budget {
             return Ok(());
         }
         let payer = payer(proposal);
-        // Under version 2 only the attempts of a playbook share a unit.
-        let shares = !is_v2 || proposal.params("rung").next().is_some();
+        // Only the attempts of a playbook share a unit.
+        let shares = proposal.params("rung").next().is_some();
         for (key, limit) in self.keys(proposal) {
-            let key = self.account(proposal, key);
+            let key = account(proposal, key);
             let holds = |of: &String, by: &Payer| *of == key && !(shares && *by == payer);
             let mut others = self.quiet.iter().filter(|((of, by), _)| holds(of, by));
             if let Some((_, until)) = others.find(|(_, until)| **until > time) {
@@ -256,7 +252,7 @@ impl Budget {
             }
         }
         // An action that its executor declined is refunded.
-        if self.charter.is_version_2() && said("effect") == "none" {
+        if said("effect") == "none" {
             return self.refund(&number.to_string());
         }
         if self.free.contains(&proposal.digest()) {
@@ -264,40 +260,31 @@ impl Budget {
         }
         let begins = self.keys(proposal).into_iter().filter(|(_, limit)| limit.quiet_ms > 0);
         // The quiet after an operator's action holds automation back too.
-        let begins = begins.flat_map(|(key, limit)| {
-            [self.account(proposal, key.clone()), key].map(|key| (key, limit))
-        });
+        let begins = begins
+            .flat_map(|(key, limit)| [account(proposal, key.clone()), key].map(|key| (key, limit)));
         let quiet = begins
             .map(|(key, limit)| ((key, payer(proposal)), leaf.number("time") + limit.quiet_ms));
         let quiet: Vec<_> = quiet.collect();
         self.quiet.extend(quiet);
     }
 
-    /// Returns the key under which a proposal is counted: version 2 counts the operators' apart.
-    fn account(&self, proposal: &Part, key: String) -> String {
-        let by_operator = proposal.word("proposer").contains("/operator/");
-        if by_operator && self.charter.is_version_2() { format!("operators' {key}") } else { key }
-    }
-
-    /// Returns the budgets from which a proposal takes a unit. The `*` line of `irreversible` counts all clusters
-    /// together, besides their own lines; any other `*` line applies to each cluster without a line. Under version 2,
-    /// irreversible actions and operators' membership changes take only their own cluster's unit of one class.
+    /// Returns the budgets from which a proposal takes a unit. A `*` line applies to each cluster without a line.
+    /// Irreversible actions and operators' membership changes take only their own cluster's unit of one class.
     fn keys(&self, proposal: &Part) -> Vec<(String, Limit)> {
         let (cluster, target) = (proposal.word("cluster"), proposal.word("target"));
         let class = class(proposal.word("kind"));
         let line = |scope: &str, limited: &str| self.limits.get(&format!("{scope} {limited}"));
         let own = |limited: &str| line(cluster, limited).or_else(|| line("*", limited));
         let by_operator = proposal.word("proposer").contains("/operator/");
-        if by_operator && self.charter.is_version_2() && is_planned(proposal) {
+        if by_operator && is_planned(proposal) {
             let limit = own("target").map(|limit| Limit { quiet_ms: 0, ..*limit });
             return limit
                 .map(|it| (format!("{cluster} target {target}"), it))
                 .into_iter()
                 .collect();
         }
-        // Under version 3 only other view changes hold one back.
+        // Only other view changes hold one back.
         if proposal.word("kind") == "force-view-change"
-            && self.charter.is_version_3()
             && let Some(limit) = own("cluster")
         {
             return vec![(format!("{cluster} view changes"), *limit)];
@@ -314,20 +301,15 @@ impl Budget {
             "remove-member" | "add-member" if by_operator => Some("cluster"),
             _ => Some(class).filter(|class| *class == "irreversible"),
         };
-        if let Some(class) = only.filter(|_| self.charter.is_version_2()) {
+        if let Some(class) = only {
             return own(class)
                 .map(|limit| (format!("{cluster} {class}"), *limit))
                 .into_iter()
                 .collect();
         }
-        let of_class = match class {
-            "irreversible" => [line("*", class), line(cluster, class)],
-            _ => [None, own(class)],
-        };
         let keys = [
             ("global".to_owned(), line("*", "global")),
-            (format!("* {class}"), of_class[0]),
-            (format!("{cluster} {class}"), of_class[1]),
+            (format!("{cluster} {class}"), own(class)),
             (format!("{cluster} target {target}"), own("target")),
         ];
         keys.into_iter().filter_map(|(key, limit)| Some((key, *limit?))).collect()
@@ -349,6 +331,11 @@ fn reset_time(charter: &Part) -> Option<u64> {
 /// Returns whether a proposal is a planned restart, which takes only its target's unit.
 pub(super) fn is_planned(proposal: &Part) -> bool {
     proposal.word("kind") == "restart" && proposal.params("planned").any(|value| value == "yes")
+}
+
+/// Returns the key under which a proposal is counted: the operators' are counted apart.
+fn account(proposal: &Part, key: String) -> String {
+    if proposal.word("proposer").contains("/operator/") { format!("operators' {key}") } else { key }
 }
 
 fn payer(proposal: &Part) -> Payer {

@@ -55,6 +55,7 @@ impl Consent {
         match leaf.kind() {
             "charter" => {
                 let signed = self.needs(self.quorum(), &leaf.parts[0], "an amendment");
+                let signed = signed.and_then(|()| self.check_new_keys(&leaf.parts[0]));
                 self.charter = leaf.parts[0].clone();
                 signed
             }
@@ -99,6 +100,22 @@ impl Consent {
         if kind == "ban-peer" && !self.is_offender(target) && self.byzantine.len() <= self.faults()
         {
             return Err(format!("{what} has no evidence"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a party has signed each amendment that gives it an operator's or an agent's key.
+    fn check_new_keys(&self, next: &Part) -> Result<(), String> {
+        let is_new = |key: &str, line: &&str| self.charter.words(key).all(|known| known != *line);
+        let operators = next.words("operator").filter(|line| is_new("operator", line));
+        let agents = next.words("agent").filter(|line| is_new("agent", line));
+        let agents = agents.filter_map(|line| party_of_member(next, column(line, 1)));
+        let signed = self.parties_of(next);
+        for party in operators.map(|line| column(line, 0)).chain(agents) {
+            let exists = self.charter.words("operator").any(|line| column(line, 0) == party);
+            if exists && !signed.contains(party) {
+                return Err(format!("an amendment gives {party} a key without its signature"));
+            }
         }
         Ok(())
     }

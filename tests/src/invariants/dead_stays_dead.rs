@@ -1,7 +1,7 @@
 //! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again.
 //!
-//! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted declarations
-//! listed may be the next survivor. Under version 3 any member may, if the voted text accepts an unknown loss.
+//! A readmission counts only if it ends effective, and a member that only unstarted declarations
+//! listed may be the next survivor. Any member may, if the voted text accepts an unknown loss.
 //! An effective start brings back its fenced members, unless another decision has given them up.
 //! A member whose gate a decision closed starts only after an effective
 //! `unisolate-member`; no simulated agent demotes it and starts it earlier.
@@ -13,8 +13,6 @@ use super::{Event, Guarantee};
 
 #[derive(Debug, Default)]
 pub(super) struct DeadStaysDead {
-    is_v2: bool,
-    is_v3: bool,
     now: DeadMembers,
     /// The state before the newest decision, and its number.
     before: (u64, DeadMembers),
@@ -63,10 +61,6 @@ impl Guarantee for DeadStaysDead {
 impl DeadStaysDead {
     fn leaf(&mut self, leaf: &Leaf) -> Result<(), String> {
         match leaf.kind() {
-            "charter" => {
-                self.is_v2 = leaf.parts[0].is_version_2();
-                self.is_v3 = leaf.parts[0].is_version_3();
-            }
             "decision" => return self.decided(leaf),
             "outcome" if leaf.is_decline() => self.ended(false, false),
             "outcome" => {
@@ -110,13 +104,13 @@ impl DeadStaysDead {
                     dead.members.insert(member.to_owned());
                     dead.listed.insert(member.to_owned());
                 }
-                ["gate", "closed"] if self.is_v2 => {
+                ["gate", "closed"] => {
                     dead.isolates = target.clone().filter(|it| dead.isolated.insert(it.clone()));
                 }
                 ["survivor", member] => {
-                    let is_final = !self.is_v2 || dead.for_good.contains(member);
+                    let is_final = dead.for_good.contains(member);
                     let is_open_ended = |loss: &str| loss == "any" || loss.ends_with("unknown");
-                    let is_chosen = self.is_v3 && proposal.params("accept-loss").any(is_open_ended);
+                    let is_chosen = proposal.params("accept-loss").any(is_open_ended);
                     if dead.members.remove(member) && is_final && !is_chosen {
                         return Err(format!("{member} was declared dead and is the survivor"));
                     }
@@ -149,7 +143,7 @@ impl DeadStaysDead {
             dead.for_good.retain(|member| dead.members.contains(member));
         }
         let Some((member, was_dead)) = dead.readmits.take() else { return };
-        if effective || !self.is_v2 {
+        if effective {
             dead.for_good.remove(&member);
         } else if started {
             dead.for_good.insert(member.clone());

@@ -157,12 +157,11 @@ impl Floor {
         let members = listed.filter_map(|param| param.split(' ').next()).map(str::to_owned);
         let members: Vec<String> = members.collect();
         self.dead.extend(members.iter().cloned());
-        // Under version 2 a signed stop or a fencing proof replaces the long silence.
+        // A signed stop or a fencing proof replaces the long silence.
         let is_proven = |member: &String| {
             let hows = ["stop", "proof"].map(|how| format!("dead {member} {how}:"));
             let mut params = declaration.words("param");
-            self.charter.is_version_2()
-                && self.down.contains_key(member)
+            self.down.contains_key(member)
                 && params.any(|param| hows.iter().any(|how| param.starts_with(how)))
         };
         members.into_iter().find(|member| !self.known_down.contains(member) && !is_proven(member))
@@ -190,8 +189,7 @@ impl Floor {
         let left = members.iter().filter(works).count();
         let voters = members.iter().filter(|member| !self.dead.contains(**member)).count();
         let voters = voters + self.outside;
-        let is_bft = self.charter.is_version_2()
-            && self.charter.words("rule").any(|rule| rule == "* quorum bft");
+        let is_bft = self.charter.words("rule").any(|rule| rule == "* quorum bft");
         let quorum = if is_bft { voters - voters.saturating_sub(1) / 3 } else { voters / 2 + 1 };
         let least = self.rule("min-healthy").max(quorum as u64);
         if left as u64 >= least {

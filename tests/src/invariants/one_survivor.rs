@@ -18,8 +18,6 @@ pub(super) struct OneSurvivor {
     has_grown: bool,
     /// It is a first start, which leaves no survivor behind.
     is_first: bool,
-    /// Whether the rules allow a survivor that has grown to be named again.
-    is_v3: bool,
     before: Option<Box<Self>>,
 }
 
@@ -59,10 +57,6 @@ impl OneSurvivor {
                 self.number = number;
                 self.not_before = leaf.number("not-before");
             }
-            "charter" => {
-                let mut rules = leaf.part("charter").into_iter().flat_map(|it| it.words("rule"));
-                self.is_v3 = rules.any(|rule| matches!(rule, "* version 3" | "* version 4"));
-            }
             "outcome" if number == self.number => {
                 let report = leaf.part("report");
                 self.runs |= report.is_some_and(|report| report.word("effect") == "effective");
@@ -83,7 +77,7 @@ impl OneSurvivor {
         let before = std::mem::take(self);
         let makes_way = before.survivor.as_ref().is_none_or(|former| {
             let dead = format!("dead {former} ");
-            let again = former == named && (!before.runs || before.has_grown && before.is_v3);
+            let again = former == named && (!before.runs || before.has_grown);
             let is_stopped = proposal.returning().is_some() && before.runs || before.is_first;
             again || is_stopped || proposal.words("param").any(|param| param.starts_with(&dead))
         });
@@ -92,7 +86,6 @@ impl OneSurvivor {
             survivor: Some(named.to_owned()),
             number: leaf.number("number"),
             not_before: leaf.number("not-before"),
-            is_v3: before.is_v3,
             is_first: proposal.is_first_start(),
             has_grown: proposal.returning().is_some_and(|members| !members.is_empty()),
             before: Some(Box::new(before)),

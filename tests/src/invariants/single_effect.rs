@@ -187,5 +187,5 @@ impl SingleEffect {
 fn enforcers(charter: &Part) -> BTreeSet<String> {
     let member =
         |rule: &str| Some(rule.split_once(" role-")?.1.strip_suffix(" enforcer")?.to_owned());
-    charter.words("rule").filter(|_| charter.is_version_3()).filter_map(member).collect()
+    charter.words("rule").filter_map(member).collect()
 }

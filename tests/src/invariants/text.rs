@@ -134,24 +134,6 @@ impl Part {
         self.word(key).parse().unwrap_or_default()
     }
 
-    /// Returns whether this charter selects the rules of version 2.
-    #[must_use]
-    pub fn is_version_2(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 2") || self.is_version_3()
-    }
-
-    /// Returns whether this charter selects the rules of version 3.
-    #[must_use]
-    pub fn is_version_3(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 3") || self.is_version_4()
-    }
-
-    /// Returns whether this charter selects the rules of version 4.
-    #[must_use]
-    pub fn is_version_4(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 4")
-    }
-
     /// Returns whether this charter gives each party one vote.
     #[must_use]
     pub fn has_parties(&self) -> bool {

@@ -1,10 +1,8 @@
-//! Version 3's rules for automation: idle members (*floor*), a member's return (*budget*), bars, and
+//! The rules for automation: idle members (*floor*), a member's return (*budget*), bars, and
 //! false alarms.
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{RuleLine, Version};
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
@@ -14,10 +12,10 @@ use super::replicas::Replicas;
 use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::MEMBERS;
+use crate::sim::genesis::{MEMBERS, set_rule};
 
 fn found(chance: Seed) -> Replicas {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     replicas
 }
@@ -101,12 +99,8 @@ pub(super) fn bars(chance: Seed) -> Vec<String> {
 
 /// Two restarts of a member are declined before it really fails, and those of another without end.
 pub(super) fn false_alarms(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let cap = "2/2/3600000".parse().expect("a word");
-        let rule = "retry-cap".parse().expect("a rule");
-        charter.rule.push(RuleLine { scope: Scope::All, rule, value: cap });
-        charter.set_version(Version::V3);
-    });
+    let mut replicas =
+        Replicas::found(chance, |charter| set_rule(charter, "retry-cap", "2/2/3600000"));
     let mut restart = |member: &str, (answer, effect): (Answer, Effect)| {
         replicas.live(Span::from_secs(10));
         let (kind, target) = (Kind::Restart, format!("member:{member}"));
@@ -132,12 +126,7 @@ pub(super) fn false_alarms(chance: Seed) -> Vec<String> {
 
 /// One member crashes, and then all. Their own agents propose the starts.
 pub(super) fn crashes(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let value = "50/60000".parse().expect("a word");
-        let rule = "storm".parse().expect("a rule");
-        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
-        charter.set_version(Version::V4);
-    });
+    let mut replicas = Replicas::found(chance, |charter| set_rule(charter, "storm", "50/60000"));
     let start = |replicas: &mut Replicas, member: &str| {
         let (kind, target, params) = (Kind::Restart, format!("member:{member}"), &["crashed yes"]);
         let draft = Draft { by: member, kind, target: &target, executors: &[member], params };

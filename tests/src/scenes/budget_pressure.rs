@@ -2,7 +2,6 @@
 //! coordinators restart from their snapshots.
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
@@ -24,7 +23,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 /// The budget is spent while the clocks are an hour ahead. Operators then reset the log's time.
 pub(super) fn across_resets(chance: Seed) -> Vec<String> {
     let hour = Span::from_secs(3_600);
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.pass(hour);
     approve_all(&mut replicas);
     replicas.now = replicas.now.saturating_sub(hour);

@@ -1,7 +1,6 @@
 //! Members of a cluster with a majority quorum are banned one by one, by their addresses (*floor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 
@@ -11,7 +10,7 @@ use crate::sim::draft::Draft;
 use crate::sim::genesis::MEMBERS;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.reports_addresses = true;
     for member in &MEMBERS[1..] {
         replicas.live(Span::from_secs(10));

@@ -1,7 +1,6 @@
 //! The survivor starts as early as its gate allows, and at that moment a partitioned member tries to start on its
-//! cached head (*dead-stays-dead*). Under rules version 2.
+//! cached head (*dead-stays-dead*).
 
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_core::Body;
 
@@ -51,7 +50,6 @@ pub(super) fn former_age(chance: Seed) -> Vec<String> {
 
 fn found(chance: Seed, max_age: Span) -> Replicas {
     let mut replicas = Replicas::found(chance, |charter| {
-        charter.set_version(Version::V2);
         charter.max_age = max_age;
     });
     let pause = Span::from_millis(5_000 + replicas.chance.below(1_000));

@@ -1,22 +1,21 @@
-//! Version 3's rules for bans in a BFT cluster of five: voting power, peer minimums, enforcers, and the
+//! The rules for bans in a BFT cluster of five: voting power, peer minimums, enforcers, and the
 //! ways in which a ban ends.
 
 use std::net::IpAddr;
 
 use quorate_attest::agent_statement::{Answer, Effect, Fact};
 use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
-use quorate_attest::charter::{Charter, RuleLine, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::{Class, Kind};
 use quorate_core::Body;
 
 use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+use crate::sim::genesis::{MEMBERS, OPERATORS, cluster, set_rule};
 
 const TTL: &[&str] = &["ttl-ms 600000"];
 
@@ -31,11 +30,8 @@ impl Chain {
     fn found(chance: Seed, quorum: &str, change: impl FnOnce(&mut Charter)) -> Self {
         let mut replicas = Replicas::found(chance, |charter| {
             charter.rule.retain(|line| line.rule.as_str() != "min-healthy");
-            for (rule, value) in [("ban-cap", "f"), ("quorum", quorum)] {
-                let (rule, value) = (rule.parse().expect("a rule"), value.parse().expect("a word"));
-                charter.rule.push(RuleLine { scope: Scope::All, rule, value });
-            }
-            charter.set_version(Version::V3);
+            set_rule(charter, "ban-cap", "f");
+            set_rule(charter, "quorum", quorum);
             change(charter);
         });
         replicas.live(Span::from_secs(5));
@@ -167,7 +163,7 @@ pub(super) fn peer_minimum(chance: Seed) -> Vec<String> {
 /// n5 is an enforcer. First a validator is idle, and then the enforcer's host is lost.
 pub(super) fn enforcer(chance: Seed) -> Vec<String> {
     let mut chain = Chain::found(chance, "majority", |charter| {
-        charter.set_enforcer(&cluster(), &id("n5")).expect("a short name");
+        charter.set_enforcer(&cluster(), &id("n5")).expect("a short name")
     });
     chain.observe(|agent| with_idle(Vec::new(), agent, "n3"));
     let is_banned = chain.carry_out(Kind::BanPeer, "member:n4", TTL);
@@ -240,12 +236,6 @@ pub(super) fn undo(chance: Seed) -> Vec<String> {
     // The budget's checker objects if these are decided.
     chain.carry_out(Kind::ForceViewChange, "member:n1", &["height 8"]);
     chain.carry_out(Kind::UnbanPeer, "peer:never-banned", &[]);
-    // So does the checker of authority.
-    chain.observe(|_| Vec::new());
-    let (kind, target) = (Kind::WipeMember, "member:n1");
-    let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &[] };
-    let wipe = chain.replicas.draft(&draft, Span::from_secs(60));
-    chain.replicas.put_to_vote(&wipe, &OPERATORS);
     chain.into_violations()
 }
 
@@ -259,13 +249,9 @@ pub(super) fn operators(chance: Seed) -> Vec<String> {
     let (kind, target, executors) = (Kind::BanPeer, "peer:a", &["n1"]);
     let ban = Draft { by: "ana", kind, target, executors, params: TTL };
     chain.observe(|_| Vec::new());
-    if chain.decide(&ban, &OPERATORS[..2]).is_some() {
-        return chain.into_violations();
-    }
-    chain.observe(|_| Vec::new());
-    match chain.decide(&ban, &OPERATORS) {
+    match chain.decide(&ban, &OPERATORS[..2]) {
         Some(ban) => chain.report(executors, &ban, Effect::Effective),
-        None => chain.require(false, "progress: all operators together cannot ban a peer"),
+        None => chain.require(false, "progress: two of three operators cannot ban a peer"),
     }
     chain.observe(|_| Vec::new());
     let drill = Draft { by: "ana", kind: Kind::Drill, target: "member:n1", executors, params: &[] };

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
@@ -105,7 +104,7 @@ fn play(mut chance: Seed, draft: &Draft<'_>, cases: &[Case]) -> Vec<String> {
 }
 
 fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(1));
     let (mut proposal, leaf) = (replicas.draft(draft, Span::from_secs(60)), Digest::of(b"a leaf"));
     proposal.evidence.extend((draft.kind == Kind::BanPeer).then_some(leaf));

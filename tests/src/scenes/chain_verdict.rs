@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -51,7 +50,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
 }
 
 fn ban(chance: Seed, course: Course) -> Effect {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(1));
     let (kind, params) = (Kind::BanPeer, &["ttl-ms 60000"][..]);
     let draft = Draft { by: "ana", kind, target: "member:n5", executors: &["n1"], params };

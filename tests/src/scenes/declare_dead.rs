@@ -9,18 +9,14 @@ use quorate_attest::remediation::Kind;
 use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, OPERATORS};
+use crate::sim::genesis::{MEMBERS, OPERATORS, set_rule};
 
 /// How long silence must last before it counts.
 const GRACE: Span = Span::from_secs(60);
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let mut grace = charter.rule[0].clone();
-        grace.rule = "grace".parse().expect("a rule");
-        grace.value = GRACE.get().to_string().parse().expect("a word");
-        charter.rule.insert(1, grace);
-    });
+    let mut replicas =
+        Replicas::found(chance, |charter| set_rule(charter, "grace", &GRACE.get().to_string()));
     replicas.known_down_after = GRACE;
     let pause = Span::from_millis(8_000 + replicas.chance.below(4_000));
     replicas.live(pause);

@@ -31,7 +31,7 @@ use crate::invariants::text::Leaf;
 use crate::invariants::{Event, State};
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{Genesis, OPERATORS, host};
+use crate::sim::genesis::{Genesis, OPERATORS, cluster, host};
 use crate::statements;
 
 /// A coordinator that agrees with itself alone.
@@ -97,9 +97,19 @@ impl Site {
         Some(Replica { id, solo, leaves, machine, sign_once: store.sign_once, guard: store.guard })
     }
 
-    /// The first charter, and so many proposals that every operator approves.
+    /// The first charter, an observation of the executor, and so many proposals that every operator approves.
     fn history(&mut self, decisions: u64) -> Vec<Command> {
-        let mut bodies = vec![Body::Found(self.genesis.charter.clone())];
+        let Genesis { charter, signers, .. } = &self.genesis;
+        let facts = vec!["member n1 up".parse().expect("a fact")];
+        let observation = statements::observation(
+            &signers["n1"],
+            &charter.statement,
+            cluster(),
+            1,
+            self.now,
+            facts,
+        );
+        let mut bodies = vec![Body::Found(charter.clone()), Body::Observe(observation)];
         for _ in 0..decisions {
             let proposal = self.proposal();
             bodies.push(Body::Open(proposal.clone()));
@@ -198,8 +208,8 @@ pub(super) fn power_loss(chance: Seed) -> Vec<String> {
         let disk = site.create(1);
         let mut replica = site.start(1, disk.clone()).await.expect("a new store");
         let history = site.history(1);
-        let Some(Body::Open(proposal)) = history.get(1).map(|command| command.body.clone()) else {
-            unreachable!("the second entry opens a proposal")
+        let Some(Body::Open(proposal)) = history.get(2).map(|command| command.body.clone()) else {
+            unreachable!("the third entry opens a proposal")
         };
         replica.commit(history).await;
         if site.chance.below(2) == 0 {
@@ -269,7 +279,7 @@ pub(super) fn backlog(chance: Seed) -> Vec<String> {
         let mut replica = site.start(1, site.create(1)).await.expect("a new store");
         let mut history = site.history(40);
         let mut backlog = history.split_off(1);
-        for command in backlog.iter_mut().take(1 + OPERATORS.len()) {
+        for command in backlog.iter_mut().take(2 + OPERATORS.len()) {
             if let Body::Vote(vote) = &mut command.body {
                 vote.lines[0].payload[9] ^= 1;
             }

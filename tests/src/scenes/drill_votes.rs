@@ -1,7 +1,6 @@
 //! An operator takes the votes out of a drill's report and submits them to the real log
 //! (*authority*).
 
-use quorate_attest::charter::Version;
 use quorate_attest::drill::Rehearsal;
 use quorate_attest::history::judge_proposal;
 use quorate_attest::id::Digest;
@@ -16,7 +15,7 @@ use crate::seed::Seed;
 use crate::sim::genesis::{MEMBERS, OPERATORS};
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     let pause = Span::from_millis(20_000 + replicas.chance.below(5_000));
     replicas.live(pause);
     let (charter, signers) =

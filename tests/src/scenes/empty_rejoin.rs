@@ -3,7 +3,6 @@
 use std::fs;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version::{self, V3, V4};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{Action, ConditionResult};
@@ -17,14 +16,13 @@ use crate::sim::draft::Draft;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut broken = Vec::new();
-    for (version, params, may_skip) in [
-        (V4, &["accept-loss 0", "contents empty"][..], true),
-        (V4, &["accept-loss 0"], false),
-        (V4, &["accept-loss any", "contents empty"], false),
-        (V4, &["contents empty"], false),
-        (V3, &["accept-loss 0", "contents empty"], false),
+    for (params, may_skip) in [
+        (&["accept-loss 0", "contents empty"][..], true),
+        (&["accept-loss 0"], false),
+        (&["accept-loss any", "contents empty"], false),
+        (&["contents empty"], false),
     ] {
-        let (replicas, is_decided) = approve(chance.clone(), version, params);
+        let (replicas, is_decided) = approve(chance.clone(), params);
         if is_decided && !may_skip {
             broken.push(format!("authority: a rejoin with {params:?} had no veto window"));
         } else if may_skip && !is_decided {
@@ -38,8 +36,8 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 }
 
 /// Declares n2 dead and approves its rejoin. Also returns whether that is decided at once.
-fn approve(chance: Seed, version: Version, params: &[&str]) -> (Replicas, bool) {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(version));
+fn approve(chance: Seed, params: &[&str]) -> (Replicas, bool) {
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     let declaration = declare(&mut replicas);
     replicas.live(Span::from_secs(20));

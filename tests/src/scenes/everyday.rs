@@ -1,9 +1,7 @@
 //! Ordinary days: automation restarts only what has crashed or hangs, and does so promptly (*never-worse*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{RuleLine, Version};
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::reading::health::MemberCondition::{
     Alive, CannotStart, Crashed, Hung, Participating, Stopped,
 };
@@ -15,7 +13,7 @@ use super::replicas::Replicas;
 use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::MEMBERS;
+use crate::sim::genesis::{MEMBERS, set_rule};
 
 /// An agent classifies its member after each of many events.
 pub(super) fn conditions(_: Seed) -> Vec<String> {
@@ -65,12 +63,8 @@ fn restart(replicas: &mut Replicas, params: &[&str], effect: Effect) -> bool {
 
 /// A member is busy, crashes again and again, and ends in a crash loop. Another one no longer hangs.
 pub(super) fn restarts(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let (rule, value) =
-            ("retry-cap".parse().expect("a rule"), "2/2/3600000".parse().expect("a word"));
-        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
-        charter.set_version(Version::V4);
-    });
+    let mut replicas =
+        Replicas::found(chance, |charter| set_rule(charter, "retry-cap", "2/2/3600000"));
     let mut broken = Vec::new();
     replicas.down.insert("n2".to_owned(), replicas.now);
     replicas.busy.insert("n2".to_owned());

@@ -1,27 +1,18 @@
-//! Proposals that claim a shortcut of version 2 to which they are not entitled (*budget*, *floor*,
+//! Proposals that claim a shortcut to which they are not entitled (*budget*, *floor*,
 //! *authority*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{RuleLine, Version};
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
 
 use super::replicas::Replicas;
-use crate::history::Act;
-use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, OPERATORS};
+use crate::sim::genesis::{MEMBERS, OPERATORS, set_rule};
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let (rule, value) = ("quorum".parse().expect("a rule"), "bft".parse().expect("a word"));
-        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
-        charter.set_version(Version::V2);
-    });
+    let mut replicas = Replicas::found(chance, |charter| set_rule(charter, "quorum", "bft"));
     // The same action again and again, under one incident's name.
     for (kind, params) in
         [(Kind::CleanDisk, &[][..]), (Kind::AddMember, &[]), (Kind::ForceViewChange, &["height 7"])]
@@ -65,9 +56,6 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 fn override_after_a_vote(replicas: &mut Replicas) {
     let proposal = propose(replicas, Kind::Throttle, "service:chain", &[]);
     replicas.put_to_vote(&proposal, &MEMBERS[..1]);
-    let voter = replicas.genesis.signers[MEMBERS[0]].vkey().name().clone();
-    let vote = Act::Vote { proposal: proposal.id(), voter, verdict: Verdict::Approve };
-    replicas.checkers.see(&Event::Acknowledged(&vote));
     drop(replicas.lift("min-healthy", &proposal));
     carry_out(replicas, &proposal, &MEMBERS[1..]);
 }

@@ -1,6 +1,5 @@
 //! One operator signs more statements than the log remembers, and a leader then repeats them.
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
@@ -14,7 +13,7 @@ use crate::seed::Seed;
 const STATEMENTS: u64 = 21_000;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     let (nonce, now) = (Nonce::from_bytes(replicas.nonce()), replicas.now);
     let charter = &replicas.genesis.charter.statement;
     // A state machine verifies no signature, so one line serves for all statements.

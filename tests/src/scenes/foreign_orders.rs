@@ -1,7 +1,6 @@
 //! Each operator is a party of its own, and orders the first party's host to suspend. The host file is the
 //! product's.
 
-use quorate_attest::charter::Version;
 use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::id::{Domain, Nonce};
 use quorate_proto::boot_wait::HostFile;
@@ -13,7 +12,6 @@ pub(super) fn play(_chance: Seed) -> Vec<String> {
     let genesis = Genesis::new(3, 0, None);
     let party = |operator: &str| operator.parse::<Domain>().expect("a party");
     let mut charter = genesis.charter.statement.clone();
-    charter.set_version(Version::V4);
     charter.set_parties();
     for (line, operator) in charter.operator.iter_mut().zip(OPERATORS) {
         line.domain = Some(party(operator));

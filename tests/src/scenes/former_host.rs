@@ -212,7 +212,7 @@ fn asked_once(member: &str) -> Option<String> {
 
 /// The hosts of the survivor and of a member with a signed stop are replaced.
 fn declarations(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.power_off("n2");
     replicas.live(Span::from_secs(5));
     let stop = format!("stop:{}", replicas.sign_stop("n2"));

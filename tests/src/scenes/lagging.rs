@@ -1,7 +1,6 @@
 //! A survivor lags behind the lost members. Its preflight is first missing, then over the voted loss, and finally
 //! forged by a Byzantine leader (*no-harm*).
 
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::Loss;
 use quorate_attest::vote::Verdict;
@@ -13,7 +12,7 @@ use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
 
 /// Plays the scene. The log ends in a lie, so no states are compared.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(4));
     let accepted = replicas.chance.below(100);
     let mut params = vec!["survivor n1".to_owned(), format!("accept-loss {accepted}")];

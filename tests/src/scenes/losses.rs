@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use quorate_attest::charter::Version;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::preflight::{AcceptedLoss, Check, CheckResult, Extent, FALLEN_CHECK, Loss};
@@ -28,7 +27,7 @@ type Disks = [(&'static str, u64); 3];
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V4));
+    let mut replicas = Replicas::found(chance, |_| {});
     let params = super::starts::params("n1", &["accept-loss 74+unknown"], None);
     let proposal = replicas.declaration("n1", &params, Span::from_secs(600));
     [

@@ -2,7 +2,6 @@
 //! (*authority*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 
@@ -13,7 +12,7 @@ use crate::sim::draft::Draft;
 use crate::sim::genesis::MEMBERS;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     execute(&mut replicas, Kind::BanPeer, "peer:kept", Effect::Effective);
     execute(&mut replicas, Kind::BanPeer, "peer:lifted", Effect::Effective);
     execute(&mut replicas, Kind::UnbanPeer, "peer:lifted", Effect::Effective);

@@ -73,6 +73,7 @@ mod rolled_back;
 mod second_choice;
 mod settled_writers;
 mod settlements;
+mod seven_keys;
 mod silent_executor;
 mod starts;
 mod stops;
@@ -105,6 +106,9 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 #[rustfmt::skip]
 pub const ALL: &[Scene] = &[
     scene("proposal-lifecycle", "all parties propose, vote, veto and report concurrently", proposal_lifecycle::play),
+    scene("seven-keys", "minorities and majorities of seven operators vote beside five agents", seven_keys::play),
+    scene("spelling", "the same agents ban one member under each of its names", seven_keys::spelling),
+    scene("no-fault", "one operator asks a healthy cluster's agents for a disruptive action", seven_keys::no_fault),
     scene("parties", "one of four and two of seven parties use all their keys freely", parties::play),
     scene("party-rules", "an accused party and its accomplice veto, withdraw, restart and re-issue", party_rules::play),
     scene("foreign-authority", "a party's TLS authority issues another party's name", foreign_authority::play),
@@ -143,7 +147,7 @@ pub const ALL: &[Scene] = &[
         "bans meet their cap, and view changes and unbans follow at once", chain_bans::undo),
     scene("ban-expiry", "another action follows on a banned member before its ban expires", chain_bans::expiry),
     scene("operators-alone",
-        "two and then all operators approve while the observers abstain", chain_bans::operators),
+        "operators approve while the observers abstain", chain_bans::operators),
     scene("idle", "members answer their probes, but do not participate", automation::idle),
     scene("returns", "a former primary is brought back between two failovers", automation::returns),
     scene("bars", "a failover is vetoed, and its target recovers and fails again", automation::bars),
@@ -167,7 +171,7 @@ pub const ALL: &[Scene] = &[
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("gated-disks", "a gate meets intact, emptied, older and foreign data", wrong_data::play),
     scene("restarted-disks", "a restart is due on each class of disk", restarts_on_data::classes),
-    scene("adoption", "one operator tries to adopt a member's data", restarts_on_data::adoption),
+    scene("adoption", "too few operators try to adopt a member's data", restarts_on_data::adoption),
     scene("mid-swap", "a member starts while its data is being exchanged", replacement::mid_swap),
     scene("mid-upgrade",
         "a resync is decided, and a rolling upgrade begins before it starts", replacement::mid_upgrade),

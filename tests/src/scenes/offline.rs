@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
 use quorate_attest::offline_start::StartRequest;
@@ -186,9 +186,9 @@ impl PeerAgents for Peers {
 }
 
 impl Hosts {
-    /// Founds a log of version 2 that every agent knows, and lets its head grow stale.
+    /// Founds a log that every agent knows, and lets its head grow stale.
     fn new(chance: Seed) -> Self {
-        Self::under(chance, |charter| charter.set_version(Version::V2))
+        Self::under(chance, |_| {})
     }
 
     fn under(chance: Seed, change: impl FnOnce(&mut Charter)) -> Self {

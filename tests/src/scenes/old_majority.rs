@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{KeyName, Nonce, Origin};
@@ -109,7 +109,6 @@ impl<'a> Hosts<'a> {
     fn new(replicas: &'a Replicas) -> Self {
         let genesis = &replicas.genesis;
         let mut charter = genesis.charter.statement.clone();
-        charter.set_version(Version::V2);
         charter.coordinator.truncate(3);
         for (id, member) in (1..=3).zip(MEMBERS) {
             charter.set_host(id, &cluster(), &member.parse().expect("a member"));

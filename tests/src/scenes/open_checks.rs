@@ -2,7 +2,7 @@
 //! (*honest-outcome*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{PlaybookLine, Version};
+use quorate_attest::charter::PlaybookLine;
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::{Act, ActKind};
@@ -19,7 +19,6 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let digest = Digest::of(b"a playbook");
     let mut replicas = Replicas::found(chance, |charter| {
         charter.playbook = vec![PlaybookLine { playbook: "p".parse().expect("an id"), digest }];
-        charter.set_version(Version::V2);
     });
     let playbook = format!("playbook p {digest}");
     let params = [

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::{Answer, Effect, Fact};
-use quorate_attest::charter::Version;
 use quorate_attest::history::{Orders, Slot};
 use quorate_attest::id::{Digest, Nonce};
+use quorate_attest::key::NoteSigner;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
@@ -19,6 +19,7 @@ use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;
 use quorate_node::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::voter::vote::VoteContext;
+use quorate_world::agent_secret;
 
 use super::replicas::Replicas;
 use crate::invariants::Setting;
@@ -26,14 +27,14 @@ use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::genesis::cluster;
 use crate::sim::parties::adversary::{Adversary, Move};
-use crate::sim::parties::cast::{Cast, agent};
+use crate::sim::parties::cast::{Cast, agent, operator};
 use crate::sim::parties::sight::{BAN_TTL, Sight, is_held};
 use crate::statements;
 
 /// A story returns what went wrong, unless the checkers notice that by themselves.
 type Story = fn(&mut Replicas) -> Result<(), &'static str>;
 
-const STORIES: [Story; 11] = [
+const STORIES: [Story; 12] = [
     four_parties_approve,
     the_accused_joins_a_veto,
     the_accomplice_withdraws,
@@ -45,6 +46,7 @@ const STORIES: [Story; 11] = [
     the_accomplice_reports_harm,
     three_parties_report_harm,
     the_accomplice_asks_an_observer,
+    a_quorum_gives_the_accused_a_key,
 ];
 const HONEST_AGENTS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 const BAN: Draft<'static> = Draft {
@@ -266,9 +268,31 @@ fn the_accomplice_asks_an_observer(replicas: &mut Replicas) -> Result<(), &'stat
     holds(!accepts(&short), "an observer spends evidence on a ban of one millisecond")
 }
 
+/// The holder of that key would cast the accused's vote.
+fn a_quorum_gives_the_accused_a_key(replicas: &mut Replicas) -> Result<(), &'static str> {
+    let genesis = &replicas.genesis;
+    let mut amendment = genesis.amendment(|next| {
+        let line = next.operator.iter_mut().find(|it| it.key == *genesis.signers["o6-2"].vkey());
+        let key = &mut line.expect("an operator").key;
+        *key = NoteSigner::new(key.name().clone(), agent_secret("a stranger")).vkey().clone();
+    });
+    let signed_by = |parties: u64| {
+        let sign = |party| genesis.signers[&operator(party)].sign(&amendment.statement);
+        (1..=parties).map(sign).collect::<Vec<_>>()
+    };
+    let (by_quorum, with_accused) = (signed_by(5), signed_by(6));
+    amendment.lines = by_quorum;
+    if replicas.apply(Body::Amend(amendment.clone())).is_ok() {
+        // The checker objects.
+        return Ok(());
+    }
+    amendment.lines = with_accused;
+    holds(replicas.apply(Body::Amend(amendment)).is_ok(), "a party cannot replace its own key")
+}
+
 /// This rule also holds without parties, where one operator's pause binds everybody.
 fn a_removed_operator_has_paused(chance: Seed) -> Result<(), &'static str> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V4));
+    let mut replicas = Replicas::found(chance, |_| {});
     let (nonce, expires) = (replicas.nonce(), replicas.now.saturating_add(LASTS));
     let genesis = &replicas.genesis;
     let (charter, cyd) = (&genesis.charter.statement, &genesis.signers["cyd"]);

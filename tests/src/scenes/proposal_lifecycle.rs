@@ -12,7 +12,7 @@ use quorate_core::Body;
 use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+use crate::sim::genesis::{MEMBERS, OPERATORS, cluster, set_rule};
 
 /// How much happens.
 const STEPS: u64 = 900;
@@ -26,11 +26,7 @@ const OBSERVE_EVERY: Span = Span::from_secs(4);
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
     // More than a majority, which another rule keeps; or nothing, and that rule is alone.
     let least = if chance.below(2) == 0 { "4" } else { "0" };
-    let replicas = Replicas::found(chance, |charter| {
-        let mut rules = charter.rule.iter_mut();
-        let healthy = rules.find(|line| line.rule.as_str() == "min-healthy").expect("a rule");
-        healthy.value = least.parse().expect("a word");
-    });
+    let replicas = Replicas::found(chance, |charter| set_rule(charter, "min-healthy", least));
     let mut scene =
         Lifecycle { observed: replicas.now, board: Vec::new(), closed: Vec::new(), replicas };
     scene.replicas.observe();

@@ -3,7 +3,6 @@
 //! (*dead-stays-dead*, *one-survivor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
@@ -26,7 +25,7 @@ use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
 const MEMBER: &str = MEMBERS[1];
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     if founds_on_a_lost_disk(&replicas) {
         let at_ms = replicas.now.get();

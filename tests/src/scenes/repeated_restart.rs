@@ -8,18 +8,14 @@ use quorate_attest::remediation::Kind;
 use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::MEMBERS;
+use crate::sim::genesis::{MEMBERS, set_rule};
 
 /// How often.
 const TIMES: usize = 5;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        let mut rules = charter.rule.iter_mut();
-        let healthy = rules.find(|line| line.rule.as_str() == "min-healthy").expect("a rule");
-        // All but the one that is restarted.
-        healthy.value = "4".parse().expect("a word");
-    });
+    // All but the one that is restarted.
+    let mut replicas = Replicas::found(chance, |charter| set_rule(charter, "min-healthy", "4"));
     let mut harms = 0;
     for round in 0..TIMES {
         let [harmed, next] = [round, round + 1].map(|at| MEMBERS[at % MEMBERS.len()]);

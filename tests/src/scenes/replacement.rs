@@ -2,7 +2,6 @@
 
 use std::fs;
 
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::execute::Settled;
@@ -20,7 +19,7 @@ use crate::sim::guarded::GuardedSystem;
 
 /// An agent has died in the middle of an exchange, and the member's supervisor starts the member.
 pub(super) fn mid_swap(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     let (member, now) = (MEMBERS[0], replicas.now);
     learn(&replicas, member);
@@ -42,7 +41,7 @@ pub(super) fn mid_swap(chance: Seed) -> Vec<String> {
 
 /// The preflight has passed, so only the executor's own last check can see the upgrade.
 pub(super) fn mid_upgrade(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     let (kind, target) = (Kind::Resync, "member:n1");
     let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &[] };

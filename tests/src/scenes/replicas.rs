@@ -23,7 +23,7 @@ use crate::invariants::text::Leaf as Text;
 use crate::invariants::{Action, Event, State};
 use crate::seed::Seed;
 use crate::sim::environment::EPOCH;
-use crate::sim::genesis::{Genesis, OPERATORS};
+use crate::sim::genesis::Genesis;
 use crate::sim::guarded::{Activity, ActivityKind};
 
 /// A leaf that enough coordinators stand behind.
@@ -88,7 +88,11 @@ impl Replicas {
     fn begin(mut genesis: Genesis, chance: Seed, change: impl FnOnce(&mut Charter)) -> Self {
         let mut charter = genesis.charter.statement.clone();
         change(&mut charter);
-        let lines = OPERATORS.iter().map(|label| genesis.signers[*label].sign(&charter)).collect();
+        let lines = genesis
+            .operators()
+            .into_iter()
+            .map(|label| genesis.signers[label].sign(&charter))
+            .collect();
         genesis.charter = Signed::new(charter, lines);
         Self::of(genesis, chance)
     }

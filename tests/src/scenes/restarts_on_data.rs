@@ -1,17 +1,13 @@
 //! Restarts on wrong data: an agent declines them, unless enough operators adopt that data.
 
-use quorate_attest::agent_statement::Answer;
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::DiskClass::{Emptied, Foreign, Intact, RolledBack, Unread};
 use quorate_attest::reading::data::{Finding, KnownData, Mark, Replication};
-use quorate_attest::remediation::Kind;
-use quorate_node::execute::Settled;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_node::gate::refuses_restart;
 
 use super::replicas::Replicas;
-use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 
@@ -45,35 +41,31 @@ pub(super) fn classes(_: Seed) -> Vec<String> {
     violations
 }
 
-/// Returns a log in which `operator` and then ana and two agents have voted on an adoption, and whether
-/// that has decided it.
-fn adopt(chance: Seed, version: Version, operator: Option<&str>) -> (Replicas, bool) {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(version));
+/// Returns whether `operators` and two agents decide an adoption, where an irreversible action needs
+/// `least` operators.
+fn adopt(chance: Seed, least: u32, operators: &[&str]) -> bool {
+    let mut replicas = Replicas::found(chance, |charter| {
+        let lines = charter.class.iter_mut().filter(|line| line.class == Class::Irreversible);
+        lines.for_each(|line| line.policy.operators = least);
+    });
     replicas.live(Span::from_secs(5));
     let (kind, params) = (Kind::Restart, &["accept-loss any", "planned yes"]);
     let draft = Draft { by: "ana", kind, target: "member:n1", executors: &["n1"], params };
     let proposal = replicas.draft(&draft, Span::from_secs(60));
-    let voters: Vec<&str> = operator.into_iter().chain(["ana", "n2", "n3"]).collect();
-    let is_decided = replicas.put_to_vote(&proposal, &voters);
-    (replicas, is_decided)
+    replicas.put_to_vote(&proposal, &[operators, &["n2", "n3"]].concat())
 }
 
-/// One operator tries to adopt a member's data with the votes of agents (*authority*).
+/// Too few operators try to adopt a member's data with the votes of agents (*authority*).
 pub(super) fn adoption(chance: Seed) -> Vec<String> {
     let mut broken = Vec::new();
-    if adopt(chance.clone(), Version::V4, None).1 {
+    if adopt(chance.clone(), 2, &["ana"]) {
         broken.push("authority: one operator decides an adoption".to_owned());
     }
-    if !adopt(chance.clone(), Version::V4, Some("ben")).1 {
+    if adopt(chance.clone(), 3, &["ben", "ana"]) {
+        broken.push("authority: an adoption needs fewer operators than a wipe".to_owned());
+    }
+    if !adopt(chance, 2, &["ben", "ana"]) {
         broken.push("progress: two operators cannot adopt data".to_owned());
     }
-    let (mut replicas, is_decided) = adopt(chance, Version::V3, None);
-    replicas.pass(Span::from_secs(10));
-    let agent = TestAgent::enrol(replicas);
-    if is_decided
-        && !matches!(agent.live(None), Some(Settled::Reported(it)) if it.answer == Answer::RefusedPrecondition)
-    {
-        broken.push("authority: an agent executes one operator's adoption".to_owned());
-    }
-    [broken, agent.into_violations()].concat()
+    broken
 }

@@ -1,7 +1,6 @@
-//! One survivor after another fails or is lost, under rules version 3 (*progress*, *one-writer*).
+//! One survivor after another fails or is lost (*progress*, *one-writer*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
@@ -20,7 +19,7 @@ use crate::sim::genesis::{MEMBERS, cluster};
 const LOSS: &[&str] = &["accept-loss unknown"];
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(10));
     let mut broken = Vec::new();
     if survivors(&mut replicas, &mut broken).is_none() {
@@ -32,7 +31,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 
 /// Plays a shorter scene: the only member that has rejoined the survivor is lost again.
 pub(super) fn same_survivor(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(10));
     let survive = |replicas: &mut Replicas| {
         only(replicas, &["n2"]);

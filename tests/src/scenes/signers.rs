@@ -47,10 +47,15 @@ impl Replicas {
         self.draft(&draft, lasts)
     }
 
-    /// Casts a vote.
+    /// Casts a vote, and records its acknowledgement.
     pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> ApplyResult {
-        let vote = self.genesis.signers[by].signed(Vote::on(proposal, verdict));
-        self.apply(Body::Vote(vote))
+        let signer = &self.genesis.signers[by];
+        let vote = signer.signed(Vote::on(proposal, verdict));
+        let act =
+            Act::Vote { proposal: proposal.id(), voter: signer.vkey().name().clone(), verdict };
+        let outcome = self.apply(Body::Vote(vote))?;
+        self.checkers.see(&Event::Acknowledged(&act));
+        Ok(outcome)
     }
 
     /// Opens a proposal and has all `voters` approve it. Returns whether it was decided.

@@ -1,11 +1,9 @@
-//! Executors fall silent before and after their claims, under rules version 2, and the leader asks to
+//! Executors fall silent before and after their claims, and the leader asks to
 //! cancel every decision (*single-effect*, *dead-stays-dead*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::RuleLine;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
 
@@ -13,19 +11,11 @@ use super::replicas::Replicas;
 use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+use crate::sim::genesis::{MEMBERS, OPERATORS, cluster, set_rule};
 use crate::sim::guarded::{Activity, ActivityKind};
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        charter.rule.retain(|line| !["grace", "version"].contains(&line.rule.as_str()));
-        charter.rule.extend([("grace", "30000"), ("version", "2")].map(|(rule, value)| RuleLine {
-            scope: Scope::All,
-            rule: rule.parse().expect("a rule"),
-            value: value.parse().expect("a word"),
-        }));
-        charter.rule.sort_by_key(|line| line.rule.to_string());
-    });
+    let mut replicas = Replicas::found(chance, |charter| set_rule(charter, "grace", "30000"));
     let pause = Span::from_millis(8_000 + replicas.chance.below(4_000));
     replicas.live(pause);
     cut_off_at_work(&mut replicas);

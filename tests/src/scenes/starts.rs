@@ -1,7 +1,7 @@
-//! First and cold starts under rules version 3 (*last-copy*, *one-writer*, *progress*).
+//! First and cold starts (*last-copy*, *one-writer*, *progress*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{BudgetLine, Limited, Version};
+use quorate_attest::charter::{BudgetLine, Limited};
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
@@ -29,7 +29,6 @@ pub(super) fn cold(chance: Seed) -> Vec<String> {
 
 fn play(chance: Seed, story: Story) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |charter| {
-        charter.set_version(Version::V3);
         // One irreversible action a day, as `init` allows.
         let is_irreversible =
             |line: &&mut BudgetLine| line.limited == Limited::Class(Class::Irreversible);

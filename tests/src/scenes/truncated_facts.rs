@@ -2,22 +2,15 @@
 //! is listed as dead (*floor*).
 
 use quorate_attest::agent_statement::UNVERSIONED_FACTS_MAX;
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_core::Body;
 
 use super::replicas::Replicas;
 use crate::seed::Seed;
-use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+use crate::sim::genesis::{MEMBERS, OPERATORS};
 
-/// Plays the scene under both versions of the rules.
-pub(super) fn play(mut chance: Seed) -> Vec<String> {
-    let mut under = |version| play_under(version, Seed::fixed(chance.number()));
-    [under(Version::V1), under(Version::V2)].into_iter().flatten().collect()
-}
-
-fn play_under(version: Version, chance: Seed) -> Option<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(version));
+pub(super) fn play(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.pass(Span::from_secs(130));
     report_without_n5(&mut replicas);
     let mut params = vec!["survivor n1".to_owned()];
@@ -25,20 +18,9 @@ fn play_under(version: Version, chance: Seed) -> Option<String> {
         params.extend([format!("dead {member} attest:power-off"), format!("identity {member} -")]);
     }
     let proposal = replicas.declaration("n1", &params, Span::from_secs(600));
-    let is_admitted = replicas.machine().admit(replicas.now, &Body::Open(proposal.clone())).is_ok();
-    // A leader of the released program admits it all the same.
     let is_decided = replicas.put_to_vote(&proposal, &[&["n1"], &OPERATORS[..]].concat());
-    let fault = if version == Version::V1 {
-        let (_, decision) = replicas.decisions.last().expect("the machine of version 1 decides it");
-        let against =
-            replicas.machine().contradiction(replicas.now, &cluster(), decision.number, &[]);
-        is_admitted || !matches!(against, Ok(Some(_)))
-    } else {
-        is_decided
-    };
-    fault.then(|| {
-        format!("floor: version {version} lets n5 be declared dead, which nobody observes")
-    })
+    let fault = "floor: n5 is declared dead, although nobody observes it";
+    Vec::from_iter(is_decided.then(|| fault.to_owned()))
 }
 
 fn report_without_n5(replicas: &mut Replicas) {

@@ -1,7 +1,7 @@
 //! Agents try view changes on one validator after another, and the second one does harm (*budget*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{PlaybookLine, Version};
+use quorate_attest::charter::PlaybookLine;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -15,7 +15,6 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let digest = Digest::of(b"a playbook");
     let mut replicas = Replicas::found(chance, |charter| {
         charter.playbook = vec![PlaybookLine { playbook: "stall".parse().expect("an id"), digest }];
-        charter.set_version(Version::V2);
     });
     let playbook = format!("playbook stall {digest}");
     let params =

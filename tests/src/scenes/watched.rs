@@ -1,7 +1,6 @@
 //! A watched cluster loses a member, and then all but one (*authority*, *dead-stays-dead*,
 //! *one-survivor*).
 
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::watch::HostMode::{self, Armed, Arming, Watching};
@@ -13,10 +12,7 @@ use crate::sim::draft::Draft;
 use crate::sim::genesis::{MEMBERS, cluster};
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| {
-        charter.set_version(Version::V4);
-        charter.set_watched(&cluster(), true);
-    });
+    let mut replicas = Replicas::found(chance, |charter| charter.set_watched(&cluster(), true));
     let mut found = Vec::new();
     let restart = Draft {
         by: "n1",

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
@@ -124,8 +123,7 @@ impl Case {
     fn run_until(self, failure: Option<Failure>, chance: &mut Seed) -> Outcome {
         let seed = Seed::fixed(chance.number());
         let Self { kind, params, before, after, kept, has_start, joined, probed } = self;
-        let version = has_start.map_or(Version::V2, |_| Version::V3);
-        let mut replicas = Replicas::found(seed, |charter| charter.set_version(version));
+        let mut replicas = Replicas::found(seed, |_| {});
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
         let declares = kind == Kind::DeclareDead;
         if has_start.is_some() {

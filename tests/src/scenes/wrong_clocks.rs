@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Answer;
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
@@ -82,7 +82,7 @@ pub(super) fn step(mut chance: Seed) -> Vec<String> {
 /// misses them, and the operators reset the log's time.
 pub(super) fn reset(mut chance: Seed) -> Vec<String> {
     let by = [HOUR, YEAR][usize::from(chance.below(2) == 0)];
-    let mut genesis = Genesis::with_charter(3, 0, None, |it| it.set_version(Version::V2));
+    let mut genesis = Genesis::new(3, 0, None);
     let amendment = amendment(&genesis);
     genesis.successor = Some(amendment.clone());
     let mut coordinators = Coordinators::of(chance.number(), genesis);

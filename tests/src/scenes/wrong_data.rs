@@ -3,7 +3,6 @@
 
 use std::fs;
 
-use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
 use quorate_node::config::Config;
@@ -119,7 +118,7 @@ impl Host {
 }
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     let mut host = Host::new(&replicas);
     // The cluster has its first start.

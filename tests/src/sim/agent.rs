@@ -60,11 +60,8 @@ impl AgentMachine {
     #[must_use]
     pub fn new(stage: &Stage, label: &str, mut chance: Seed) -> Self {
         let folder = stage.genesis.agent_folder(label);
-        let mut guarded =
-            GuardedSystem::new(label, stage.activities(), Seed::fixed(chance.number()));
-        if stage.charter().statement.is_v2() {
-            guarded = guarded.recoverable();
-        }
+        let guarded = GuardedSystem::new(label, stage.activities(), Seed::fixed(chance.number()))
+            .recoverable();
         let mut members = stage.genesis.charter.statement.member.iter();
         let at = members.position(|line| line.member.as_str() == label).expect("a member");
         let instance = JournalInstance::from_bytes([u8::try_from(at).expect("few members"); 16]);
@@ -115,9 +112,7 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
     }
     let quorum: Arc<dyn Quorum> = Arc::new(link.clone());
     let (worker, wake) = worker(&machine, &party, journal, quorum, view.clone(), clock);
-    if stage.charter().statement.is_v2() {
-        tokio::spawn(Preflighter::new(&worker.executor, link, &machine.folder).run(stop.clone()));
-    }
+    tokio::spawn(Preflighter::new(&worker.executor, link, &machine.folder).run(stop.clone()));
     let reporter = Reporter::new(
         worker.executor.name.clone(),
         worker.executor.journal.clone(),

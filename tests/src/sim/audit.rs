@@ -34,7 +34,7 @@ pub async fn progress(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
         auditor.open(proposal.clone()).await;
         let opened = tokio::time::Instant::now();
         while proposal.expires > log_time() {
-            for label in OPERATORS {
+            for label in stage.genesis.operators() {
                 let signer = &auditor.stage.genesis.signers[label];
                 let note = signer.signed(Vote::on(&proposal, Verdict::Approve)).to_bytes();
                 let request_id = auditor.request_id();

@@ -8,7 +8,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_platform::identity::Role;
 
-use super::genesis::{MEMBERS, OPERATORS};
+use super::genesis::MEMBERS;
 use super::party::Party;
 use super::stage::{Phase, Stage};
 use crate::seed::Seed;
@@ -19,7 +19,7 @@ pub const RUNS_ONE_IN: u64 = 3;
 /// Declares, and has all operators approve.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person = |label| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
-    let people: Vec<Party> = OPERATORS.into_iter().map(person).collect();
+    let people: Vec<Party> = stage.genesis.operators().into_iter().map(person).collect();
     people[0].rest(8_000, 20_000).await;
     let mut others = MEMBERS[1..].iter().cycle();
     while stage.phase() == Phase::Storm {

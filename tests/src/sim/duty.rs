@@ -16,7 +16,7 @@ use quorate_proto::planner::{ClusterState, Declare, Member, Operation, PlannedSt
 
 use super::advice;
 use super::draft::Draft;
-use super::genesis::{CLUSTER, OPERATORS};
+use super::genesis::CLUSTER;
 use super::party::{Party, told};
 use super::stage::{Phase, Stage, log_time};
 use crate::seed::Seed;
@@ -26,7 +26,7 @@ const LIFETIME: Span = Span::from_secs(600);
 
 /// Ends stuck decisions until the run is over.
 pub async fn work(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
-    let mut duty = Duty::new(&stage, &OPERATORS, chance);
+    let mut duty = Duty::new(&stage, &stage.genesis.operators(), chance);
     while stage.phase() < Phase::Over {
         if let Some(state) = duty.look().await {
             duty.follow(&state, &state.free_slot()).await;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy, ClusterLine,
-    Gate, Limited, MemberLine, OperatorLine, RuleLine,
+    Gate, Limited, MemberLine, OperatorLine, RuleLine, Version,
 };
 use quorate_attest::id::{ClusterId, Digest, KeyName, NetworkName, Origin};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
@@ -31,8 +31,10 @@ const NETWORK: &str = "quorate.test/simulation";
 pub const CLUSTER: &str = "east";
 /// Its members, each with an agent of the same name.
 pub const MEMBERS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
-/// The operators.
+/// The operators that every deployment has.
 pub const OPERATORS: [&str; 3] = ["ana", "ben", "cyd"];
+/// The same, and those that a larger deployment adds.
+pub const SEVEN_OPERATORS: [&str; 7] = ["ana", "ben", "cyd", "dan", "eve", "fay", "gus"];
 /// A coordinator's client and peer ports.
 pub const PORTS: [u16; 2] = [7700, 7701];
 
@@ -65,11 +67,22 @@ impl Genesis {
         replaced: Option<u64>,
         change: impl FnOnce(&mut Charter),
     ) -> Self {
-        let operators = OPERATORS.map(|label| (label.to_owned(), signer("operator", label)));
+        Self::with_operators(&OPERATORS, (coordinators, faults), replaced, change)
+    }
+
+    /// Founds a deployment like [`with_charter`](Self::with_charter), with these operators.
+    #[must_use]
+    pub fn with_operators(
+        labels: &[&str],
+        (coordinators, faults): (u64, u32),
+        replaced: Option<u64>,
+        change: impl FnOnce(&mut Charter),
+    ) -> Self {
+        let operators = labels.iter().map(|label| ((*label).to_owned(), signer("operator", label)));
         let agents = MEMBERS.map(|label| (label.to_owned(), signer("agent", label)));
-        let signers: BTreeMap<String, NoteSigner> = operators.into_iter().chain(agents).collect();
+        let signers: BTreeMap<String, NoteSigner> = operators.chain(agents).collect();
         let signed = |charter: Charter| {
-            let lines = OPERATORS.iter().map(|label| signers[*label].sign(&charter)).collect();
+            let lines = labels.iter().map(|label| signers[*label].sign(&charter)).collect();
             Signed::new(charter, lines)
         };
         let mut charter = charter(coordinators, faults, &signers);
@@ -102,6 +115,12 @@ impl Genesis {
     /// Returns the ids of the coordinators in either charter.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=self.coordinators
+    }
+
+    /// Returns the labels of all operators.
+    #[must_use]
+    pub fn operators(&self) -> Vec<&str> {
+        labels(&self.signers, "operator").collect()
     }
 
     /// The key with which a coordinator cosigns.
@@ -208,7 +227,8 @@ impl Genesis {
         let epoch = former.epoch.next().expect("an epoch");
         let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
         change(&mut next);
-        let lines = OPERATORS.iter().map(|label| self.signers[*label].sign(&next)).collect();
+        let lines =
+            self.operators().into_iter().map(|label| self.signers[label].sign(&next)).collect();
         Signed::new(next, lines)
     }
 }
@@ -280,7 +300,7 @@ fn cosigner(id: u64) -> CosignSigner {
     CosignSigner::new(key_name("coordinator", &id.to_string()), secret(cosign_seed(id)))
 }
 
-/// The charter: thresholds as `quorate init` writes them, veto windows of seconds.
+/// The charter: the newest rules, thresholds as `quorate init` writes them, veto windows of seconds.
 pub(super) fn charter(
     coordinators: u64,
     faults: u32,
@@ -288,7 +308,7 @@ pub(super) fn charter(
 ) -> Charter {
     let vkey = |label: &str| signers[label].vkey().clone();
     let n = u32::try_from(coordinators).expect("few coordinators");
-    Charter {
+    let mut charter = Charter {
         origin: Origin { network: network(), incarnation: Incarnation::MIN, salt: [7; 16] },
         epoch: Epoch::MIN,
         previous: None,
@@ -323,15 +343,21 @@ pub(super) fn charter(
             .collect(),
         class: classes(),
         budget: budgets(),
-        rule: [("freshness", "15000"), ("min-healthy", "3")]
-            .map(|(rule, value)| RuleLine {
-                scope: Scope::All,
-                rule: rule.parse().expect("a rule"),
-                value: value.parse().expect("a word"),
-            })
-            .to_vec(),
+        rule: Vec::new(),
         playbook: Vec::new(),
-    }
+    };
+    set_rule(&mut charter, "freshness", "15000");
+    set_rule(&mut charter, "min-healthy", "3");
+    charter.set_version(Version::LATEST);
+    charter
+}
+
+/// Sets a rule for all clusters, keeping the lines in canonical order.
+pub fn set_rule(charter: &mut Charter, rule: &str, value: &str) {
+    let (rule, value) = (rule.parse().expect("a rule"), value.parse().expect("a word"));
+    charter.rule.retain(|line| line.scope != Scope::All || line.rule != rule);
+    charter.rule.push(RuleLine { scope: Scope::All, rule, value });
+    charter.rule.sort_by_cached_key(ToString::to_string);
 }
 
 /// The charter after `before`: the newcomer instead of `gone`, everything else as it was.

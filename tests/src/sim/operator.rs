@@ -52,12 +52,20 @@ async fn act(operator: &Party) {
             operator.open(any(operator)).await;
         }
         0..=17 if !known.is_empty() => {
-            let verdict = if operator.below(8) == 0 { Verdict::Reject } else { Verdict::Approve };
-            operator.vote(operator.pick(&known), verdict).await;
+            let proposal = operator.pick(&known);
+            operator.vote(proposal, verdict(operator, proposal)).await;
         }
         18 if !known.is_empty() => operator.veto(operator.pick(&known)).await,
         _ => {}
     }
+}
+
+/// Most operators reject one proposal in four, which the agents may still approve. Now and then an
+/// operator rejects another, even after its own approval.
+fn verdict(operator: &Party, proposal: &Proposal) -> Verdict {
+    let is_disputed = proposal.id().0.as_bytes()[0].is_multiple_of(4);
+    let rejects = if is_disputed { operator.below(8) > 0 } else { operator.below(12) == 0 };
+    if rejects { Verdict::Reject } else { Verdict::Approve }
 }
 
 /// Returns the unexpired proposals that operators take to be open.

@@ -3,8 +3,6 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
-use quorate_attest::charter::Version;
-
 /// The default duration of the faults.
 const STORM: Duration = Duration::from_secs(40);
 
@@ -15,8 +13,6 @@ pub struct RunOptions {
     pub storm: Duration,
     /// Turns off Byzantine coordinators, restored disks and declarations. The rest of the seed is unchanged.
     pub is_honest: bool,
-    /// The version of the charter's rules.
-    pub rules: Version,
     /// The defaults are those of `init`, the voter is real, and all hosts but one are lost in the last storm.
     pub is_recovery: bool,
     /// A story of the [`lifecycle`](super::lifecycle) replaces the storms, and no other option counts.
@@ -34,7 +30,6 @@ impl Default for RunOptions {
         Self {
             storm: STORM,
             is_honest: false,
-            rules: Version::V1,
             is_recovery: false,
             is_lifecycle: false,
             is_disks: false,
@@ -65,13 +60,9 @@ impl Display for RunOptions {
             return write!(f, "--parties {count} --storm {}", self.storm.as_secs());
         }
         let honest = if self.is_honest { "--honest " } else { "" };
-        let rules = match (self.is_recovery, self.rules) {
-            (true, _) => "--recovery ".to_owned(),
-            (false, Version::V1) => String::new(),
-            (false, rules) => format!("--rules {rules} "),
-        };
+        let recovery = if self.is_recovery { "--recovery " } else { "" };
         let storms =
             if self.storms > 1 { format!("--storms {} ", self.storms) } else { String::new() };
-        write!(f, "{rules}{honest}{storms}--storm {}", self.storm.as_secs())
+        write!(f, "{recovery}{honest}{storms}--storm {}", self.storm.as_secs())
     }
 }

@@ -3,7 +3,6 @@
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use quorate_attest::charter::Version;
 use quorate_platform::identity::Role;
 use turmoil::Sim;
 
@@ -13,7 +12,7 @@ use super::coordinator::Machine;
 use super::environment::EPOCH;
 use super::faults::Faults;
 use super::gates::Gates;
-use super::genesis::{Genesis, MEMBERS, OPERATORS};
+use super::genesis::{Genesis, MEMBERS, OPERATORS, SEVEN_OPERATORS};
 use super::old_disks::OldDisks;
 use super::options::RunOptions;
 use super::party::Party;
@@ -53,11 +52,12 @@ pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
         [usize::try_from(chance.below(6)).expect("few")];
     let replaced = (chance.below(3) == 0).then(|| 1 + chance.below(coordinators));
     let shipped = course.is_recovery.then(ShippedDefaults::init);
-    let genesis = Genesis::with_charter(coordinators, faults, replaced, |charter| {
+    let operators = [3, 3, 4, 5, 7][usize::try_from(chance.below(5)).expect("few")];
+    // A recovery must succeed with two operators at hand.
+    let operators = if course.is_recovery { &OPERATORS } else { &SEVEN_OPERATORS[..operators] };
+    let genesis = Genesis::with_operators(operators, (coordinators, faults), replaced, |charter| {
         if let Some(shipped) = &shipped {
             shipped.apply(charter);
-        } else if course.rules > Version::V1 {
-            charter.set_version(course.rules);
         }
     });
     let mut stage = Stage::new(genesis);
@@ -121,10 +121,11 @@ pub(super) fn network_at(seed: u64, step: Duration, epoch: Duration) -> Sim<'sta
 
 /// Gives each party its own host, because a client connects from the host on which it was created.
 fn people(sim: &mut Sim<'_>, stage: &Rc<Stage>, chance: &mut Seed) {
-    for label in OPERATORS {
-        let (stage, chance) = (Rc::clone(stage), Seed::fixed(chance.number()));
+    for label in stage.genesis.operators() {
+        let (stage, chance, own) =
+            (Rc::clone(stage), Seed::fixed(chance.number()), label.to_owned());
         sim.client(label, async move {
-            operator::work(Party::new(&stage, Role::Operator, label, chance)).await
+            operator::work(Party::new(&stage, Role::Operator, &own, chance)).await
         });
     }
     if let Some(successor) = stage.genesis.successor.clone() {

@@ -2,7 +2,7 @@
 
 use turmoil::Sim;
 
-use super::super::genesis::{MEMBERS, OPERATORS, host};
+use super::super::genesis::{MEMBERS, host};
 use super::{FaultEnd, Faults, LASTS_MS};
 
 impl Faults {
@@ -12,7 +12,7 @@ impl Faults {
         let mut side = vec![host(victim)];
         let mut other = Vec::new();
         let hosts = self.machines.keys().filter(|id| **id != victim).map(|id| host(*id));
-        let people = OPERATORS.iter().chain(&MEMBERS).map(ToString::to_string);
+        let people = self.stage.genesis.operators().into_iter().chain(MEMBERS).map(str::to_owned);
         for name in hosts.chain(people).collect::<Vec<_>>() {
             if self.chance.below(3) == 0 { side.push(name) } else { other.push(name) }
         }

@@ -1,4 +1,4 @@
-//! A deployment with a past: each seed plays a random `story` under rules version 3.
+//! A deployment with a past: each seed plays a random `story`.
 //!
 //! Coordinators, agents, gates, and the steps of `quorate recover` are the product's. The guarded cluster has one
 //! primary and two standbys. The `operators` attest only what they have made true, while old disks return
@@ -19,8 +19,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_attest::charter::{Charter, RuleLine, Version};
-use quorate_attest::operator_statement::Scope;
+use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Class;
 use quorate_platform::identity::Role;
 use turmoil::Sim;
@@ -100,13 +99,9 @@ fn shape(charter: &mut Charter) {
     for line in charter.class.iter_mut().filter(|line| line.class == Class::Irreversible) {
         (line.policy.numerator, line.policy.denominator) = (1, 2);
     }
-    let rule = |(rule, value): (&str, &str)| RuleLine {
-        scope: Scope::All,
-        rule: rule.parse().expect("a rule"),
-        value: value.parse().expect("a word"),
-    };
-    charter.rule = [("freshness", "6000"), ("grace", "5000")].map(rule).to_vec();
-    charter.set_version(Version::V3);
+    charter.rule.retain(|line| line.rule.as_str() != "min-healthy");
+    genesis::set_rule(charter, "freshness", "6000");
+    genesis::set_rule(charter, "grace", "5000");
 }
 
 /// Removes the digits of every digest.

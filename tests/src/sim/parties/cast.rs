@@ -5,11 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::charter::{Charter, RuleLine, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::Domain;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::Span;
-use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -17,7 +16,7 @@ use quorate_node::consent::{Consent, Rule};
 
 use crate::invariants::{Event, Setting};
 use crate::seed::Seed;
-use crate::sim::genesis::{self, Genesis};
+use crate::sim::genesis::{self, Genesis, set_rule};
 
 /// A Byzantine party has so many operators, that its keys outnumber a quorum and their open proposals
 /// could fill the cluster.
@@ -114,10 +113,8 @@ impl Cast {
     }
 
     fn assign(&self, charter: &mut Charter) {
-        charter.set_version(Version::V4);
         charter.set_parties();
-        let (rule, value) = ("quorum".parse().expect("a rule"), "bft".parse().expect("a word"));
-        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
+        set_rule(charter, "quorum", "bft");
         for line in charter.class.iter_mut().filter(|line| line.class != Class::Charter) {
             line.policy.start = START_WITHIN;
         }
