@@ -11,6 +11,7 @@ use crate::support::{
     until, within,
 };
 use quorate_attest::{
+    log_time::Span,
     proposal::Proposal,
     refusal::{Cause, Refusal},
     remediation::Kind,
@@ -236,10 +237,16 @@ async fn a_leader_an_hour_behind_gets_no_decision_certified() {
     }
     assert!(running[&slow].handle().leads(), "it leads all the while");
 
+    // The executor has reported, by the leader's clock.
+    let observed = crate::support::now().saturating_sub(Span::from_millis(HOUR_MS.unsigned_abs()));
+    let note = deployment.observe_at(observed, "n1", 1, &[("n1", "up")]);
+    deployment.client(Role::Agent, "n1").observe_everywhere(pb::ObserveRequest { note }).await;
+    facts_known(&ana, 1).await;
+
     // Operators approve what rests on no facts: only its date is wrong.
     let mut proposal = deployment.proposal_of("ana", Kind::Halt, "n1", 1);
     proposal.target = "service:a".parse().unwrap();
-    approve(&deployment, &ana, &proposal, &["ana", "ben", "cyd"]).await;
+    approve(&deployment, &ana, &proposal, &["ana", "ben"]).await;
     for one in &followers {
         let refusal = until("it refuses", || async {
             let own = |refusal: &Signed<Refusal>| {

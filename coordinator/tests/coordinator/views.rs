@@ -18,6 +18,10 @@ async fn a_view_change_bound_to_a_height_is_opened_and_decided() {
     let deployment = Deployment::new(3, 0);
     let running = deployment.start_all().await;
     let ana = deployment.client(Role::Operator, "ana");
+    // Nothing is decided for an executor that has not reported.
+    let note = deployment.observe("n1", 1, &[("n1", "up"), ("n2", "up"), ("n3", "up")]);
+    deployment.client(Role::Agent, "n1").observe_everywhere(pb::ObserveRequest { note }).await;
+    facts_known(&ana, 3).await;
     let mut proposal = deployment.proposal_of("ana", Kind::ForceViewChange, "n1", 1);
     let bound_to_nothing = ana.open_proposal(open_request(&proposal)).await.unwrap_err();
     let problem = bound_to_nothing.problem().expect("a reason of ours");

@@ -292,6 +292,17 @@ impl Deployment {
 
     /// What the agent beside `member` says of each member.
     pub(crate) fn observe(&self, member: &str, sequence: u64, seen: &[(&str, &str)]) -> Vec<u8> {
+        self.observe_at(now(), member, sequence, seen)
+    }
+
+    /// The same, by a clock that shows `observed`.
+    pub(crate) fn observe_at(
+        &self,
+        observed: LogTime,
+        member: &str,
+        sequence: u64,
+        seen: &[(&str, &str)],
+    ) -> Vec<u8> {
         let charter = &self.charter.statement;
         let mut fact: Vec<Fact> = seen
             .iter()
@@ -308,7 +319,7 @@ impl Deployment {
             cluster: cluster(),
             agent: self.agents[member].vkey().name().clone(),
             sequence: Sequence::new(sequence).unwrap(),
-            observed: now(),
+            observed,
             fact,
         };
         self.agents[member].signed(observe).to_bytes()
