@@ -2,9 +2,10 @@
 //! false alarms.
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Limited;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_core::Body;
 use quorate_node::execute::Settled;
 
@@ -12,7 +13,7 @@ use super::replicas::Replicas;
 use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{MEMBERS, set_rule};
+use crate::sim::genesis::{MEMBERS, OPERATORS, set_rule};
 
 fn found(chance: Seed) -> Replicas {
     let mut replicas = Replicas::found(chance, |_| {});
@@ -122,6 +123,32 @@ pub(super) fn false_alarms(chance: Seed) -> Vec<String> {
         broken.push("budget: a proposer repeats a declined restart without end".to_owned());
     }
     [broken, replicas.into_violations()].concat()
+}
+
+/// The charter allows one irreversible action a day. Its executor declines it, and it is proposed again.
+pub(super) fn refused_request(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |charter| {
+        let irreversible = Limited::Class(Class::Irreversible);
+        let lines = charter.budget.iter_mut().filter(|line| line.limited == irreversible);
+        lines.for_each(|line| line.limit.period = Span::from_secs(86_400));
+    });
+    let (kind, target) = (Kind::Resync, "member:n1");
+    let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &[] };
+    // Coordinators may also refuse to certify it.
+    for by_executor in [true, false, true] {
+        replicas.live(Span::from_secs(10));
+        let proposal = replicas.draft(&draft, Span::from_secs(5));
+        if !replicas.put_to_vote(&proposal, &OPERATORS) {
+            return vec!["progress: a refusal uses up the operators' budget".to_owned()];
+        }
+        let (leaf, decision) = replicas.decisions.last().cloned().expect("it was decided");
+        if by_executor {
+            replicas.report("n1", &decision, Answer::RefusedPrecondition, Effect::None);
+        } else {
+            replicas.refuse(&decision, leaf).expect("two refusals void it");
+        }
+    }
+    replicas.into_violations()
 }
 
 /// One member crashes, and then all. Their own agents propose the starts.

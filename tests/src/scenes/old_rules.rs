@@ -1,9 +1,11 @@
-//! A decision under rules that may no longer decide (*authority*).
+//! Proposals and decisions under rules that are not the newest (*authority*).
 
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
+use quorate_attest::vote::{Verdict, Vote};
+use quorate_core::Body;
 use quorate_node::execute::Settled;
 
 use super::replicas::Replicas;
@@ -11,18 +13,46 @@ use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 
-/// Rules version 3 lets one operator give up a member's data, and an earlier release had admitted the votes.
+/// An earlier release had admitted the votes. They would be enough under the newest rules too, so only the
+/// version can make the agent decline.
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
     replicas.live(Span::from_secs(5));
     let (kind, params) = (Kind::Restart, &["accept-loss any", "planned yes"]);
     let draft = Draft { by: "ana", kind, target: "member:n1", executors: &["n1"], params };
     let proposal = replicas.draft(&draft, Span::from_secs(60));
-    assert!(replicas.put_to_vote(&proposal, &["ana", "n2", "n3"]), "the old rules decide it");
+    assert!(replicas.put_to_vote(&proposal, &["ana", "ben"]), "the old rules decide it");
     replicas.pass(Span::from_secs(10));
     let agent = TestAgent::enrol(replicas);
     let is_declined = matches!(agent.live(None), Some(Settled::Reported(it)) if it.answer == Answer::RefusedPrecondition);
     let mut broken = agent.into_violations();
     broken.extend((!is_declined).then(|| "authority: an agent acts under old rules".to_owned()));
+    broken
+}
+
+/// A leader is asked to append a proposal under version 3, and under version 4 an agent's approval of
+/// what most operators have rejected.
+pub(super) fn admission(chance: Seed) -> Vec<String> {
+    let (kind, params) = (Kind::BanPeer, &["ttl-ms 1000"]);
+    let ban = Draft { by: "ana", kind, target: "peer:outsider", executors: &["n1"], params };
+    let admits = |replicas: &Replicas, body| replicas.machine().admit(replicas.now, &body).is_ok();
+    let mut broken = Vec::new();
+    let mut replicas = Replicas::found(chance.clone(), |charter| charter.set_version(Version::V3));
+    let proposal = replicas.draft(&ban, Span::from_secs(60));
+    if admits(&replicas, Body::Open(proposal)) {
+        broken.push("authority: a proposal is opened before the upgrade".to_owned());
+    }
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V4));
+    let proposal = replicas.draft(&ban, Span::from_secs(60));
+    replicas.apply(Body::Open(proposal.clone())).expect("it opens");
+    let approval = replicas.genesis.signers["n2"].signed(Vote::on(&proposal, Verdict::Approve));
+    replicas.vote("ben", &proposal, Verdict::Reject).expect("a vote");
+    if !admits(&replicas, Body::Vote(approval.clone())) {
+        broken.push("progress: one operator of three stops a vote under version 4".to_owned());
+    }
+    replicas.vote("cyd", &proposal, Verdict::Reject).expect("a vote");
+    if admits(&replicas, Body::Vote(approval)) {
+        broken.push("authority: agents outvote two of three operators under version 4".to_owned());
+    }
     broken
 }
