@@ -8,6 +8,7 @@
 //! `QUORATE_SCRIPTS=A,B` runs only the scripts with A or B in their paths.
 //! `QUORATE_FUZZ_CORPUS=FOLDER` writes each script's commands and its last snapshot there, as
 //! `apply/` and `snapshot/`: that is where the corpus of `tests/fuzz` comes from.
+//! `QUORATE_REPLAY_CORPUS=FILE` writes all commands and their results there, for [`replay`].
 //!
 //! Lines: `# comment`, `charter <line>` before the log begins, `> [+<ms>] <event>`. Times are
 //! written as `+<ms>` since the script's start, proposals and keys by their short names.
@@ -21,7 +22,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use common::corpus::Entry;
+use common::corpus::{self, Entry};
 use common::{CheckLevel, Draft, NETWORK, World, at, origin, times};
 use quorate_attest::id::{Digest, JournalInstance, KeyName, ProposalId};
 use quorate_attest::leaf::Leaf;
@@ -50,6 +51,19 @@ fn every_golden_script_produces_its_expected_output() {
         threads.into_iter().flat_map(|thread| thread.join().expect("the scripts run")).collect()
     });
     assert!(failed.is_empty(), "{}", failed.join("\n"));
+    if let Some(file) = std::env::var_os("QUORATE_REPLAY_CORPUS") {
+        record(Path::new(&file), &root, &scripts);
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "a test that was asked for a file")]
+fn record(file: &Path, root: &Path, scripts: &[PathBuf]) {
+    let scenario = |path: &PathBuf| {
+        let name = path.strip_prefix(root).expect("inside").display().to_string();
+        let (_, world) = run(&name, &fs::read_to_string(path).expect("a script"));
+        (name, world.history)
+    };
+    fs::write(file, corpus::encode(&scripts.iter().map(scenario).collect())).expect("written");
 }
 
 /// Runs `scripts`, and returns the first difference of each that has one.
@@ -59,7 +73,7 @@ fn differences(root: &Path, scripts: &[PathBuf]) -> Vec<String> {
     for path in scripts {
         let text = fs::read_to_string(path).expect("a script");
         let name = path.strip_prefix(root).expect("inside").display().to_string();
-        let Ok(answered) = std::panic::catch_unwind(|| run(&name, &text)) else {
+        let Ok(answered) = std::panic::catch_unwind(|| run(&name, &text).0) else {
             failed.push(format!("--- {name} failed at its last event above"));
             continue;
         };
@@ -99,7 +113,7 @@ fn first_difference(want: &str, have: &str) -> String {
 }
 
 /// Runs a script and writes it anew with the machine's answers.
-fn run(name: &str, text: &str) -> String {
+fn run(name: &str, text: &str) -> (String, World) {
     let mut script =
         Script { world: World::new(CheckLevel::Everything), nonce: 0, manual: Vec::new() };
     let mut out = String::new();
@@ -124,7 +138,7 @@ fn run(name: &str, text: &str) -> String {
     if let Some(corpus) = std::env::var_os("QUORATE_FUZZ_CORPUS") {
         keep(Path::new(&corpus), name, &script.world);
     }
-    out
+    (out, script.world)
 }
 
 #[expect(clippy::disallowed_methods, reason = "a test that was asked for files")]

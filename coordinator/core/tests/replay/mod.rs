@@ -6,7 +6,9 @@
 //!
 //! `rules-N` has the golden scripts of release a9f3728f, played by its code under a first
 //! charter of version N. Scripts of the other versions are among them, because they show what
-//! version N does differently. Never record these files again.
+//! version N does differently. `rules-4-ported` has the later scripts, also played by that code, in
+//! which more is decided under version 4. Never record these files again. Before a new rules version,
+//! record the present one with `QUORATE_REPLAY_CORPUS`, as `golden.rs` says.
 
 use quorate_attest::charter::Version;
 use quorate_attest::leaf::CanonicalLeaf;
@@ -23,7 +25,8 @@ fn every_old_rules_version_replays_to_its_frozen_leaves_and_state() {
         include_bytes!("rules-3"),
         include_bytes!("rules-4"),
     ];
-    for (version, bytes) in (1..).zip(frozen) {
+    let ported: &[u8] = include_bytes!("rules-4-ported");
+    for (version, bytes) in (1..).zip(frozen).chain([(4, ported)]) {
         let scenarios = corpus::decode(bytes);
         assert!(scenarios.len() > 100, "version {version} has only {}", scenarios.len());
         for (name, entries) in scenarios {
