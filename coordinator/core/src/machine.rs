@@ -102,7 +102,7 @@ impl Machine {
     ///
     /// # Errors
     /// The command must wait for an upgrade, or only the old rules in force would take it.
-    pub fn admit(&self, _now: LogTime, body: &Body) -> Result<(), Rejection> {
+    pub fn admit(&self, body: &Body) -> Result<(), Rejection> {
         evaluate::admission::check(&self.state, body)
     }
 

@@ -194,7 +194,7 @@ impl Script {
             }
             "admit" => {
                 let body = self.body(name, &words[1..]);
-                let admitted = self.world.machine.admit(self.world.time(), &body);
+                let admitted = self.world.machine.admit(&body);
                 let refused = |it: Rejection| format!("{} {it}", it.reason());
                 admitted.map_or_else(refused, |()| "admitted".to_owned())
             }

@@ -35,7 +35,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 pub(super) fn admission(chance: Seed) -> Vec<String> {
     let (kind, params) = (Kind::BanPeer, &["ttl-ms 1000"]);
     let ban = Draft { by: "ana", kind, target: "peer:outsider", executors: &["n1"], params };
-    let admits = |replicas: &Replicas, body| replicas.machine().admit(replicas.now, &body).is_ok();
+    let admits = |replicas: &Replicas, body| replicas.machine().admit(&body).is_ok();
     let mut broken = Vec::new();
     let mut replicas = Replicas::found(chance.clone(), |charter| charter.set_version(Version::V3));
     let proposal = replicas.draft(&ban, Span::from_secs(60));

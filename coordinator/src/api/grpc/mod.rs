@@ -302,9 +302,8 @@ impl Context {
 
     /// Refuses a command that must not enter the Raft log under the rules in force.
     pub(crate) fn admit(&self, body: &Body) -> Result<(), Status> {
-        let now = self.now();
-        let admitted = self.machine(|machine| machine.admit(now, body))?;
-        admitted.map_err(|rejection| error::problem(&rejection, now).into())
+        let admitted = self.machine(|machine| machine.admit(body))?;
+        admitted.map_err(|rejection| error::problem(&rejection, self.now()).into())
     }
 
     /// Proposes a command, and converts a rejection to a status.
