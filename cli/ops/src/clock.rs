@@ -36,6 +36,24 @@ pub fn ms_of(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Formats a duration in its two largest units, such as `1h 2m`, `3s` or `250ms`.
+pub fn span(ms: u64) -> String {
+    if ms < 1_000 {
+        return format!("{ms}ms");
+    }
+    let units = [("d", 86_400_u64), ("h", 3_600), ("m", 60), ("s", 1)];
+    let mut rest = ms / 1_000;
+    let mut parts = Vec::new();
+    for (name, seconds) in units {
+        if rest >= seconds {
+            parts.push(format!("{}{name}", rest / seconds));
+            rest %= seconds;
+        }
+    }
+    parts.truncate(2);
+    parts.join(" ")
+}
+
 /// Converts a timestamp to milliseconds since 1970. Earlier times do not occur in a log.
 pub fn timestamp_ms(time: Option<&Timestamp>) -> Option<u64> {
     let time = time?;

@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 use quorate_node::profile::HostPort;
 use quorate_node::systems::system_file::{Script, Values};
 use tokio::sync::Mutex;
+use quorate_ops::clock::now_ms;
 
 use super::changes::{self, Change};
 use super::subject::Step;
 use super::{CLUSTER, Host, MEMBERS, Mode, Output, Result, Site, failed};
-use crate::output::time::now_ms;
 
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const READ_LIMIT: Duration = Duration::from_secs(15);

@@ -1,6 +1,6 @@
 //! The person who runs a test: its progress, and a shell on the hosts of a failed deployment.
 
-use std::fmt::Display;
+use std::fmt::{Debug, Display};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::sync::mpsc;
@@ -9,14 +9,21 @@ use std::time::{Duration, Instant};
 use quorate_proto::shell;
 
 use super::{Host, Site};
-use crate::output::Printer;
 
 const POLL: Duration = Duration::from_millis(200);
+
+/// Shows text to the person who runs a test.
+pub(crate) trait Screen: Debug + Send + Sync {
+    /// Shows a line of progress, which a script may do without.
+    fn progress(&self, line: &str);
+    /// Shows lines that the person must see.
+    fn announce(&self, lines: &str);
+}
 
 /// The terminal that all labs of one run share.
 #[derive(Debug)]
 pub(crate) struct Console {
-    printer: Printer,
+    screen: Box<dyn Screen>,
     began: Instant,
     /// The number of labs so far.
     labs: AtomicUsize,
@@ -25,9 +32,10 @@ pub(crate) struct Console {
 }
 
 impl Console {
-    pub(crate) fn new(printer: Printer, keeps_open: bool) -> Self {
+    /// Creates the console. With `keeps_open`, the first lab that fails stays open.
+    pub(crate) fn new(screen: Box<dyn Screen>, keeps_open: bool) -> Self {
         let (labs, keeps_open) = (AtomicUsize::new(0), AtomicBool::new(keeps_open));
-        Self { printer, began: Instant::now(), labs, keeps_open }
+        Self { screen, began: Instant::now(), labs, keeps_open }
     }
 }
 
@@ -39,7 +47,7 @@ impl Site {
         let number = self.number.get_or_init(|| console.labs.fetch_add(1, SeqCst) + 1);
         let seconds = console.began.elapsed().as_secs();
         let time = format!("{}:{:02}", seconds / 60, seconds % 60);
-        console.printer.explain(format!("{time:>6} [{number}] {text}"));
+        console.screen.progress(&format!("{time:>6} [{number}] {text}"));
     }
 
     /// If the person has asked for it, offers a shell on the hosts and waits until they are done.
@@ -50,10 +58,10 @@ impl Site {
         // The script names process ids, so it lies where it vanishes with those processes.
         let (path, (script, hosts)) = (self.sandbox.path("shell"), self.shell_script());
         if let Err(why) = std::fs::write(&path, script) {
-            console.printer.say(format!("cannot keep the deployment open: {why}"));
+            console.screen.announce(&format!("cannot keep the deployment open: {why}"));
             return;
         }
-        console.printer.say_lines(format!(
+        console.screen.announce(&format!(
             "\nThe test has failed: {cause}\n\n\
              The deployment stays open, with its clients paused. In another terminal, run:\n  \
              sh {path} HOST [COMMAND]\nThe hosts with power are {hosts}.\n\

@@ -45,7 +45,7 @@ use tokio::sync::Mutex;
 pub(crate) use self::chain::{Sentries, Topology, VALIDATORS, WireFault};
 use self::clients::Clients;
 pub(crate) use self::clients::{Write, WriteResult};
-pub(crate) use self::console::Console;
+pub(crate) use self::console::{Console, Screen};
 pub(crate) use self::daemons::Daemon;
 pub(crate) use self::deploy::{Layout, Shape};
 pub(crate) use self::hosts::Host;

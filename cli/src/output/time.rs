@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-pub(crate) use quorate_ops::clock::{ms_of, now_ms};
+pub(crate) use quorate_ops::clock::{ms_of, now_ms, span};
 use quorate_proto::wkt::Timestamp;
 
 use super::TimeFormat;
@@ -14,24 +14,6 @@ pub(crate) fn rfc3339(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
     let nanos = i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0);
     Timestamp { seconds, nanos }.to_string()
-}
-
-/// Formats a duration in its two largest units, such as `1h 2m`, `3s` or `250ms`.
-pub(crate) fn span(ms: u64) -> String {
-    if ms < 1_000 {
-        return format!("{ms}ms");
-    }
-    let units = [("d", 86_400_u64), ("h", 3_600), ("m", 60), ("s", 1)];
-    let mut rest = ms / 1_000;
-    let mut parts = Vec::new();
-    for (name, seconds) in units {
-        if rest >= seconds {
-            parts.push(format!("{}{name}", rest / seconds));
-            rest %= seconds;
-        }
-    }
-    parts.truncate(2);
-    parts.join(" ")
 }
 
 /// Formats a time for a table, relative to `now`.

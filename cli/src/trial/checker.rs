@@ -5,10 +5,10 @@ mod claim;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::agent_statement::Effect;
+use quorate_ops::clock::span;
 
 pub(super) use self::claim::Claim;
 use super::violation::{Checked, Part, Requirement, Violation};
-use crate::output::time::span;
 
 /// The time in which a write follows an effective restart or failover.
 const RESUME_MAX: u64 = 60_000;

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
+use quorate_ops::clock::{ms_of, now_ms};
 
 use super::checker::{self, Keys, Period, Records, Write};
 use super::checks::{self, Sequence};
@@ -21,7 +22,6 @@ use super::testbed::{Disk, Fate, Testbed, until};
 use super::violation::{Checked, Part, Requirement, Violation};
 use super::{Engine, draw, export};
 use crate::lab::{DEPLOYMENT, Host, Lab, Subject, Swap, WriteResult};
-use crate::output::time::{ms_of, now_ms};
 
 /// The time in which the agents of a whole cluster confirm their checks.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);

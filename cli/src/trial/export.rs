@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use quorate_ops::clock::now_ms;
+
 use super::checker::Claim;
 use super::log::Log;
 use super::printed::gist;
 use super::testbed::{COMMAND_MAX, until};
 use super::violation::{Checked, Requirement, Violation};
 use crate::lab::{Host, Lab};
-use crate::output::time::now_ms;
 
 /// The time in which working coordinators export their log.
 const EXPORT_MAX: Duration = Duration::from_secs(60);

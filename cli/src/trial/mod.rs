@@ -31,15 +31,16 @@ use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
 
 use quorate_ops::failure::Failure;
+use quorate_ops::clock::ms_of;
 
 use self::checks::Sequence;
 use self::engine::Trial;
-pub(crate) use self::report::{Entry, Report};
-use self::report::{EventKind, Gaps, Verdict};
+pub(crate) use self::everyday::{EverydayReport, Row};
+use self::report::EventKind;
+pub(crate) use self::report::{Entry, Gaps, Report, Totals, Verdict};
 use self::step::{History, Vocabulary};
 use self::violation::{Checked, Part};
 use crate::lab::{self, Lab, Subject};
-use crate::output::time::ms_of;
 
 /// The histories to run.
 #[derive(Debug)]

@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
+use quorate_ops::guide::exit::Exit;
+use quorate_ops::clock::{ms_of, now_ms, span, timestamp_ms};
 
 use self::members::Notes;
 use super::checker::Served;
@@ -23,9 +25,7 @@ use super::printed::{self, SURVIVOR_DESTROYED};
 use super::refusal::Refusal;
 use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
 use super::violation::{Checked, Part, Requirement, Violation};
-use crate::exit::Exit;
 use crate::lab::{DEPLOYMENT, Host, MEMBERS, OPERATORS, Output, Write, WriteResult};
-use crate::output::time::{ms_of, now_ms, span};
 
 /// The time for which a refused command is repeated.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
@@ -170,7 +170,7 @@ impl<'a, 'b> Operator<'a, 'b> {
     fn is_current(&mut self, page: &Page) -> bool {
         self.expected.retain(|member| !page.has_agent(member));
         let has_news = page.members().all(|member| match member.agent_state() {
-            AgentState::Live => crate::view::ms(member.agent_heard.as_ref()) >= Some(self.alerted),
+            AgentState::Live => timestamp_ms(member.agent_heard.as_ref()) >= Some(self.alerted),
             AgentState::Silent => member.health() != MemberState::Up,
             AgentState::Unspecified => false,
         });
@@ -235,7 +235,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         };
         page.token().clone_into(&mut self.reviewed);
         for decision in listed.decisions.iter().rev() {
-            let is_new = crate::view::ms(decision.time.as_ref()) >= Some(self.began.1);
+            let is_new = timestamp_ms(decision.time.as_ref()) >= Some(self.began.1);
             let has_failed =
                 matches!(decision.state(), DecisionState::Ineffective | DecisionState::Harmful);
             if !is_new || !has_failed {
@@ -244,7 +244,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             let part = Part::of(&decision.kind);
             let (kind, target, cause) = (&decision.kind, &decision.target, &decision.cause);
             self.setback = Some((format!("{kind} {target} failed: {cause}"), part));
-            let executor = decision.executions.first().map(|it| crate::view::last(&it.agent));
+            let executor = decision.executions.first().map(|it| quorate_proto::names::last(&it.agent));
             let host = executor.and_then(|member| self.testbed.lab.host_of(member));
             let is_final = match part {
                 // This is the test's verdict on the system, so it may use the truth about the disk.

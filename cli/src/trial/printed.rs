@@ -2,10 +2,11 @@
 //!
 //! Only this module reads Quorate's sentences. The operator takes every other value from JSON.
 
+use quorate_ops::settle::NONE_HEARD;
+
 use super::event::Event;
 use super::refusal::Refusal;
 use crate::lab::NETWORK;
-use crate::view::settlement::NONE_HEARD;
 
 /// The flags that a refusal may ask for, each with the number of its words.
 const FLAGS: [(&str, usize); 6] = [

@@ -9,28 +9,45 @@ use serde::Serialize;
 
 use super::violation::{Part, Requirement, Violation};
 use crate::lab::Subject;
-use crate::output::time::span;
-use crate::output::{Paper, Tone, View, items, wrap};
 
-/// The width at which a failure's lines are wrapped.
-const WIDTH: usize = 116;
 const NEVER_COVERED: [&str; 2] = [
     "your hosts' own configuration, logins and rights: run `quorate drill recovery` on each",
     "large data, the default timers, and writes that a power cut takes from a disk's cache",
 ];
 
+/// The outcome of a check, a history or an everyday event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
+    /// Every requirement was met.
     Passed,
+    /// A requirement was broken.
     Failed,
+    /// It could not be run in full.
     Skipped,
+}
+
+/// The number of results with each verdict.
+#[derive(Debug, Serialize)]
+#[allow(missing_docs, reason = "the names describe the fields")]
+pub(crate) struct Totals {
+    pub passed: usize,
+    pub failed: usize,
+    pub skipped: usize,
+}
+
+impl Totals {
+    pub(super) fn of(all: impl Iterator<Item = Verdict> + Clone) -> Self {
+        let [passed, failed, skipped] = [Verdict::Passed, Verdict::Failed, Verdict::Skipped]
+            .map(|verdict| all.clone().filter(|it| *it == verdict).count());
+        Self { passed, failed, skipped }
+    }
 }
 
 /// The steps and requirements that a check or history left out.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Gaps {
+pub(crate) struct Gaps {
     /// The steps that were not done in full, each with the reason.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped_steps: Vec<String>,
@@ -43,40 +60,46 @@ pub(super) struct Gaps {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Entry {
-    pub(super) name: String,
-    pub(super) result: Verdict,
+    /// The check's name, `steps`, or the seed.
+    pub name: String,
+    /// Its outcome.
+    pub result: Verdict,
     /// The seed of a random history, in decimal like every 64-bit number.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) seed: Option<String>,
+    pub seed: Option<String>,
     /// All steps since the deployment began.
-    pub(super) steps: String,
-    pub(super) duration_ms: u64,
+    pub steps: String,
+    /// The time that it took.
+    pub duration_ms: u64,
     pub(super) events: Vec<&'static str>,
+    /// What it left out.
     #[serde(flatten)]
-    pub(super) gaps: Gaps,
+    pub gaps: Gaps,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) requirement: Option<Requirement>,
+    /// The reason why it failed or was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) cause: Option<String>,
+    pub cause: Option<String>,
     /// The cause of a failure with its line breaks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    cause_lines: Vec<String>,
+    pub cause_lines: Vec<String>,
     #[serde(skip)]
     pub(super) used_parts: Vec<Part>,
     /// The change to make in the system file.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) remedy: Option<String>,
+    pub remedy: Option<String>,
+    /// The folder with the hosts' logs, if they were kept.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) logs: Option<PathBuf>,
+    pub logs: Option<PathBuf>,
     /// The fewest steps that failed the same requirement.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) shortest: Option<String>,
+    pub shortest: Option<String>,
     /// Whether each of those was found to be needed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) is_minimal: Option<bool>,
+    pub is_minimal: Option<bool>,
     /// The command that runs the shortest failing steps again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) command: Option<String>,
+    pub command: Option<String>,
 }
 
 impl Entry {
@@ -127,38 +150,6 @@ impl Entry {
     }
 }
 
-impl View for Entry {
-    fn draw(&self, paper: &mut Paper) {
-        let (name, cause) = (&self.name, self.cause.as_deref().unwrap_or_default());
-        let steps = self.seed.as_ref().map(|_| format!(": {}", self.steps)).unwrap_or_default();
-        let (tone, sign, result) = match self.result {
-            Verdict::Passed => {
-                (Tone::Good, "✔", format!("passed in {}{steps}", span(self.duration_ms)))
-            }
-            Verdict::Failed => (Tone::Bad, "✖", "failed:".to_owned()),
-            Verdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
-        };
-        paper.line(format_args!("{} {name:16}  {result}", paper.tone(tone, sign)));
-        let remedy = self.remedy.as_ref().map(|remedy| format!("In the file, {remedy}."));
-        for line in self.cause_lines.iter().chain(&remedy) {
-            draw_indented(paper, line);
-        }
-        for step in &self.gaps.skipped_steps {
-            paper.line(format_args!("    skipped {step}"));
-        }
-        for what in &self.gaps.unchecked {
-            paper.line(format_args!("    not checked: {what}"));
-        }
-    }
-}
-
-/// Draws one item of a list. Its further lines are indented more.
-fn draw_indented(paper: &mut Paper, text: &str) {
-    for (at, line) in text.lines().flat_map(|line| wrap(line, WIDTH)).enumerate() {
-        paper.line(format_args!("    {}{line}", if at == 0 { "" } else { "  " }));
-    }
-}
-
 /// Lists what a run with these results says nothing about.
 fn not_covered(subject: &Subject, results: &[Entry]) -> Vec<String> {
     let mut all = subject.untested();
@@ -181,17 +172,19 @@ pub(super) type EventKind = (&'static str, Option<&'static str>);
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Report {
     system: String,
-    passed: usize,
-    failed: usize,
-    skipped: usize,
-    results: Vec<Entry>,
-    not_covered: Vec<String>,
+    /// The number of results of each kind.
+    #[serde(flatten)]
+    pub totals: Totals,
+    /// Each check or history.
+    pub results: Vec<Entry>,
+    /// What the run says nothing about.
+    pub not_covered: Vec<String>,
     /// For random histories, the number in which each kind of event happened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    events: BTreeMap<&'static str, usize>,
+    pub events: BTreeMap<&'static str, usize>,
     /// The kinds that this system cannot have, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    impossible_events: BTreeMap<&'static str, &'static str>,
+    pub impossible_events: BTreeMap<&'static str, &'static str>,
 }
 
 impl Report {
@@ -201,7 +194,6 @@ impl Report {
         kinds: Vec<EventKind>,
         results: Vec<Entry>,
     ) -> Self {
-        let count = |verdict| results.iter().filter(|it| it.result == verdict).count();
         let (mut events, mut impossible_events) = (BTreeMap::new(), BTreeMap::new());
         for (name, obstacle) in
             kinds.into_iter().filter(|_| results.iter().any(|it| it.seed.is_some()))
@@ -214,9 +206,7 @@ impl Report {
         }
         Self {
             system: system.to_owned(),
-            passed: count(Verdict::Passed),
-            failed: count(Verdict::Failed),
-            skipped: count(Verdict::Skipped),
+            totals: Totals::of(results.iter().map(|it| it.result)),
             not_covered: not_covered(subject, &results),
             results,
             events,
@@ -224,51 +214,9 @@ impl Report {
         }
     }
 
+    /// Returns whether nothing has failed.
     pub(crate) fn has_passed(&self) -> bool {
-        self.failed == 0
-    }
-}
-
-/// Draws the summary only, because each entry is printed as soon as it is known.
-impl View for Report {
-    fn draw(&self, paper: &mut Paper) {
-        paper.line("");
-        paper.line(format_args!(
-            "{} passed, {} failed, {} skipped",
-            self.passed, self.failed, self.skipped
-        ));
-        if !self.events.is_empty() {
-            let counted = self.events.iter().map(|(name, count)| (name, count.to_string()));
-            let never =
-                self.impossible_events.iter().map(|(name, why)| (name, format!("never: {why}")));
-            paper.line("");
-            let rows = counted.chain(never).map(|(name, count)| vec![(*name).to_owned(), count]);
-            paper.table(&["event", "histories"], rows.collect());
-        }
-        paper.heading("Not covered");
-        for text in &self.not_covered {
-            draw_indented(paper, text);
-        }
-        for entry in
-            self.results.iter().filter(|it| it.result == Verdict::Failed || it.logs.is_some())
-        {
-            let shortest =
-                if entry.is_minimal == Some(true) { "minimal steps" } else { "shortest steps" };
-            paper.heading(&entry.name);
-            paper.facts(&[
-                ("steps", entry.steps.clone()),
-                (shortest, entry.shortest.clone().unwrap_or_default()),
-                (
-                    "logs",
-                    entry.logs.as_ref().map(|it| it.display().to_string()).unwrap_or_default(),
-                ),
-                ("run again", entry.command.clone().unwrap_or_default()),
-            ]);
-        }
-    }
-
-    fn items(&self) -> Option<Vec<serde_json::Value>> {
-        items(&self.results)
+        self.totals.failed == 0
     }
 }
 

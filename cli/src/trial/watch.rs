@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{MemberReading, ReadingSource};
+use quorate_ops::clock::{now_ms, timestamp_ms};
+use quorate_proto::names::last;
 
 use super::event::Event;
 use super::page::Page;
@@ -14,8 +16,6 @@ use super::step::Interruption;
 use super::testbed::{Fate, POLL, Testbed};
 use super::violation::{Checked, Requirement, Violation};
 use crate::lab::{Daemon, Host, Output};
-use crate::output::time::now_ms;
-use crate::view::{last, ms};
 
 impl Testbed<'_> {
     /// Requires that the first reading of a disk is above a position that its member had passed.
@@ -119,7 +119,7 @@ impl Testbed<'_> {
 /// Compares `reading`, if it is of a disk, with its member's entry in `passed`, and removes that.
 fn check_stopped(passed: &mut Vec<MemberReading>, reading: &MemberReading) -> Checked {
     let is_earlier = |it: &MemberReading| {
-        it.member == reading.member && ms(it.measured.as_ref()) < ms(reading.measured.as_ref())
+        it.member == reading.member && timestamp_ms(it.measured.as_ref()) < timestamp_ms(reading.measured.as_ref())
     };
     let position = reading.position.filter(|_| reading.source() == ReadingSource::Disk);
     let Some((position, at)) = position.zip(passed.iter().position(is_earlier)) else {

@@ -20,6 +20,7 @@ mod readings;
 pub(crate) mod recover;
 pub(crate) mod settlement;
 pub(crate) mod status;
+mod system_test;
 mod tally;
 pub(crate) mod tls;
 pub(crate) mod verdict;

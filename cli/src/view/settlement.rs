@@ -2,16 +2,11 @@
 
 use quorate_attest::id::Origin;
 use quorate_attest::wording;
-use quorate_ops::settle::{self, Listing};
+use quorate_ops::settle::{self, AGENT_OPTION, NONE_HEARD, Listing};
 use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse};
 use serde::Serialize;
 
 use crate::output::{Paper, Tone, View};
-
-/// The option that names an agent whose address the log lacks.
-pub(crate) const AGENT_OPTION: &str = "--agent ID=HOST:PORT";
-/// The start of the advice for a survey without an answer.
-pub(crate) const NONE_HEARD: &str = "No agent was heard.";
 
 /// The attestation for a settlement, which stops no member by itself.
 pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \

@@ -14,3 +14,8 @@ pub use self::listing::{Listed, Listing, Unknown, describe};
 pub(crate) use self::live::isolations;
 pub use self::live::{COMMAND, amendment, open, read};
 pub use self::survey::{Inquiry, Survey, survey};
+
+/// The option that names an agent whose address the log lacks.
+pub const AGENT_OPTION: &str = "--agent ID=HOST:PORT";
+/// The start of the advice for a survey without an answer.
+pub const NONE_HEARD: &str = "No agent was heard.";

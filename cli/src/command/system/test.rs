@@ -6,9 +6,9 @@ use clap::value_parser;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::lab::{Console, Subject};
+use crate::lab::{Console, Screen, Subject};
 use crate::output::time::{now_ms, parse_span};
-use crate::output::{Format, View};
+use crate::output::{Format, Printer, View};
 use crate::trial::{Campaign, Plan};
 
 /// Arguments of `system test`.
@@ -60,8 +60,19 @@ pub(crate) struct Args {
     keep_open: bool,
 }
 
+impl Screen for Printer {
+    fn progress(&self, line: &str) {
+        self.explain(line);
+    }
+
+    fn announce(&self, lines: &str) {
+        self.say_lines(lines);
+    }
+}
+
 pub(crate) fn run(args: Args, env: &Env) -> CommandResult {
-    let subject = Subject::load(&args.system)?.shown_on(Console::new(env.printer, args.keep_open));
+    let console = Console::new(Box::new(env.printer), args.keep_open);
+    let subject = Subject::load(&args.system)?.shown_on(console);
     for warning in subject.as_written().into_iter().flat_map(|file| file.warnings()) {
         env.printer.explain(format!("warning: {warning}"));
     }

@@ -8,9 +8,9 @@ use std::ops::RangeInclusive;
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
+use quorate_ops::clock::span;
 
 use super::super::violation::{Checked, Requirement, Violation};
-use crate::output::time::span;
 
 /// The time without a block that is a stall. Two absent primaries in a row take 14 seconds.
 pub(super) const STALL_MS: u64 = 25_000;

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use quorate_ops::clock::now_ms;
+
 use super::super::printed::{self, gist};
 use super::super::testbed::COMMAND_MAX;
 use super::super::violation::{Checked, Requirement, Violation};
 use super::checker::Fault;
 use super::{Attempt, Trial};
 use crate::lab::{Host, PARTIES, WireFault, as_operator_of};
-use crate::output::time::now_ms;
 
 /// The time for which messages are lost.
 const LOSS: Duration = Duration::from_secs(8);

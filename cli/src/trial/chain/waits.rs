@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorate_proto::pb::v1::AgentAlarm;
+use quorate_ops::clock::{ms_of, now_ms, span};
 
 use super::super::page::Page;
 use super::super::printed;
@@ -12,7 +13,6 @@ use super::super::violation::{Checked, Requirement, Violation};
 use super::Trial;
 use super::checker::{self, NOTICE_MS, STALL_MS, Sample};
 use crate::lab::{Host, Sentries};
-use crate::output::time::{ms_of, now_ms, span};
 
 /// The pause between two runs of `status`, which cost more than a look at the heights.
 const STATUS_PAUSE: Duration = Duration::from_secs(2);

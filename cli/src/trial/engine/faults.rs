@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_proto::pb::v1::MemberState;
+use quorate_ops::guide::exit::Exit;
 
 use super::super::checker;
 use super::super::event::{Event, Traits};
@@ -13,7 +14,6 @@ use super::super::step::{Step, Verb};
 use super::super::testbed::{Disk, Fate, each, until};
 use super::super::violation::{Checked, Requirement, Violation};
 use super::{Condition, Trial};
-use crate::exit::Exit;
 use crate::lab::{Daemon, Host, Layout, Output};
 
 /// The time in which the agents notice a fault.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_proto::pb::v1::{AgentState, MemberReading, ReadingSource};
+use quorate_ops::clock::{now_ms, timestamp_ms};
 
 use super::super::event::Event;
 use super::super::page::Page;
@@ -12,7 +13,6 @@ use super::super::violation::{Checked, Requirement, Violation};
 use super::faults::NOTICE_MAX;
 use super::{Condition, Trial};
 use crate::lab::{Host, WriteResult};
-use crate::output::time::now_ms;
 
 /// The number of writes that a lagging member misses, at least.
 const MISSED: usize = 3;
@@ -103,7 +103,7 @@ impl Trial<'_> {
         let written = now_ms();
         Ok(until(READING_MAX, || {
             let mut later = self.running_readings(hosts);
-            later.retain(|it| crate::view::ms(it.measured.as_ref()) > Some(written + READING_MS));
+            later.retain(|it| timestamp_ms(it.measured.as_ref()) > Some(written + READING_MS));
             (later.len() >= count).then_some(written)
         }))
     }

@@ -8,11 +8,11 @@ mod tests;
 use std::ops::Range;
 
 use quorate_attest::remediation::Kind;
+use quorate_ops::clock::span;
 
 use super::super::page::{Advice, Operation};
 use super::super::printed;
 use super::records::{Records, Service};
-use crate::output::time::span;
 
 /// The time without writes that Quorate may add.
 const EXTRA_MS: u64 = 10_000;

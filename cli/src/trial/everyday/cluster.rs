@@ -7,12 +7,12 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_node::systems::system_file::{EventHosts, TestEvent};
+use quorate_ops::clock::now_ms;
 
 use super::super::testbed::{each, until};
 use super::super::violation::{Checked, Requirement, Violation};
 use super::records::{INTERVAL_MS, Run, Service};
 use crate::lab::{self, Host, Lab, Mode, Subject, Write, WriteResult};
-use crate::output::time::now_ms;
 
 const LOOK: Duration = Duration::from_millis(200);
 const BLOCK_POLL: Duration = Duration::from_millis(600);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_attest::reading::health::cause;
 use quorate_node::systems::system_file::EventHosts::{self, All, Follower, Writer};
 use quorate_node::systems::system_file::TestEvent;
+use quorate_ops::clock::{ms_of, now_ms, span};
 
 use super::super::page::Page;
 use super::super::testbed::until;
@@ -15,7 +16,6 @@ use super::on_call;
 use super::records::Records;
 use super::twins::{Twins, of_twin, together};
 use crate::lab::{self, Daemon, Host, Lab, Subject};
-use crate::output::time::{ms_of, now_ms, span};
 
 /// The length of a lasting fault. It exceeds the times to a page and to an automatic restart.
 const LASTS: Duration = Duration::from_secs(30);

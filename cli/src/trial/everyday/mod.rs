@@ -18,17 +18,17 @@ use std::time::Instant;
 
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_proto::shell;
+use quorate_ops::clock::ms_of;
 
 use self::checker::Breach;
 use self::events::Event;
 use self::records::Records;
-use self::report::{Report, Row};
+pub(crate) use self::report::{EverydayReport, Row};
 use self::twins::Twins;
 use super::Campaign;
 use super::page::Operation;
 use super::report::Verdict;
 use crate::lab;
-use crate::output::time::ms_of;
 
 /// An outage of this length may have begun the quiet time of the rule against storms.
 const STORM_MS: u64 = 10_000;
@@ -48,7 +48,7 @@ impl Campaign<'_> {
         &self,
         names: &[String],
         mut show: impl FnMut(&Row),
-    ) -> Result<Report, Failure> {
+    ) -> Result<EverydayReport, Failure> {
         let events = Event::select(self.subject, names).map_err(Failure::usage)?;
         let missing = events.iter().find_map(|it| Some((it.name(), it.missing_program()?)));
         if let Some((name, program)) = missing.filter(|_| !names.is_empty()) {
@@ -74,7 +74,7 @@ impl Campaign<'_> {
             rows.extend(receiver.iter().inspect(|(_, row)| show(row)));
         });
         rows.sort_by_key(|(at, _)| *at);
-        Ok(Report::new(self.system, rows.into_iter().map(|(_, row)| row).collect()))
+        Ok(EverydayReport::new(self.system, rows.into_iter().map(|(_, row)| row).collect()))
     }
 
     /// Plays one event on the `kept` clusters or on new ones, and keeps them if they are as good as new.

@@ -3,15 +3,15 @@
 use std::time::Duration;
 
 use quorate_proto::planner::When;
+use quorate_ops::guide::exit::Exit;
+use quorate_ops::clock::now_ms;
 
 use super::super::page::{Advice, Operation, Page};
 use super::super::printed;
 use super::super::testbed::{COMMAND_MAX, until};
 use super::checker::is_for_disasters;
 use super::records::{Fault, Records, Taken};
-use crate::exit::Exit;
 use crate::lab::{Host, Lab};
-use crate::output::time::now_ms;
 
 /// The time for which a `status` that fails is repeated.
 const STATUS_MAX: Duration = Duration::from_secs(10);

@@ -3,13 +3,12 @@
 use std::path::PathBuf;
 
 use serde::Serialize;
+use quorate_ops::clock::span;
 
 use super::super::page::Operation;
-use super::super::report::Verdict;
+use super::super::report::{Totals, Verdict};
 use super::checker::{self, Breach};
 use super::records::{Notification, Records, Service};
-use crate::output::time::span;
-use crate::output::{Paper, Tone, View, items};
 
 /// The figures of one cluster. Those that could not be measured are absent.
 #[derive(Debug, Serialize)]
@@ -55,8 +54,10 @@ struct Exception {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Row {
-    name: String,
-    pub(super) result: Verdict,
+    /// The event.
+    pub name: String,
+    /// Its outcome.
+    pub result: Verdict,
     pub(super) duration_ms: u64,
     pub(super) guarded: Figures,
     pub(super) twin: Figures,
@@ -67,7 +68,7 @@ pub(crate) struct Row {
     broken: Vec<Breach>,
     /// The reason why it was skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
-    cause: Option<String>,
+    pub cause: Option<String>,
     /// The command that plays a failed event again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<String>,
@@ -117,15 +118,14 @@ fn list(parts: impl Iterator<Item = String>) -> String {
     parts.join("; ")
 }
 
-impl View for Row {
-    fn draw(&self, paper: &mut Paper) {
-        let figures = format!("{}; twin {}", self.guarded.describe(), self.twin.describe());
-        let (tone, sign, result) = match (&self.cause, self.result) {
-            (Some(cause), _) => (Tone::Warn, "●", format!("skipped: {cause}")),
-            (None, Verdict::Passed) => (Tone::Good, "✔", figures),
-            (None, _) => (Tone::Bad, "✖", figures),
-        };
-        paper.line(format_args!("{} {:22} {result}", paper.tone(tone, sign), self.name));
+impl Row {
+    /// Compares the two clusters in one line.
+    pub(crate) fn figures(&self) -> String {
+        format!("{}; twin {}", self.guarded.describe(), self.twin.describe())
+    }
+
+    /// Returns what happened, as labels and texts. A text may be empty, or have several lines.
+    pub(crate) fn facts(&self) -> Vec<(&'static str, String)> {
         let pages = self.notifications.iter().filter(|it| it.asks_person).map(|it| {
             let about = if it.cause.is_empty() { &it.kind } else { &it.cause };
             format!("{} {about} after {}", it.severity, span(it.after_ms))
@@ -153,45 +153,30 @@ impl View for Row {
             ("logs", list(logs.map(|folder| folder.display().to_string()))),
             ("run again", self.command.clone().unwrap_or_default()),
         ];
-        for (label, text) in facts.into_iter().chain(broken).chain(last) {
-            for (at, line) in text.lines().enumerate() {
-                paper.line(format_args!("    {:12} {line}", if at == 0 { label } else { "" }));
-            }
-        }
+        facts.into_iter().chain(broken).chain(last).collect()
     }
 }
 
 /// The result of all events.
 #[derive(Debug, Serialize)]
-pub(crate) struct Report {
+pub(crate) struct EverydayReport {
     system: String,
-    passed: usize,
-    failed: usize,
-    skipped: usize,
-    results: Vec<Row>,
+    /// The number of results of each kind.
+    #[serde(flatten)]
+    pub totals: Totals,
+    /// Each event.
+    pub results: Vec<Row>,
 }
 
-impl Report {
+impl EverydayReport {
     pub(super) fn new(system: &str, results: Vec<Row>) -> Self {
-        let [passed, failed, skipped] = [Verdict::Passed, Verdict::Failed, Verdict::Skipped]
-            .map(|verdict| results.iter().filter(|row| row.result == verdict).count());
-        Self { system: system.to_owned(), passed, failed, skipped, results }
+        let totals = Totals::of(results.iter().map(|row| row.result));
+        Self { system: system.to_owned(), totals, results }
     }
 
+    /// Returns whether an event was played, and none has failed.
     pub(crate) fn has_passed(&self) -> bool {
-        self.failed == 0 && self.passed > 0
+        self.totals.failed == 0 && self.totals.passed > 0
     }
 }
 
-/// Draws the summary only, because each row is printed as soon as it is known.
-impl View for Report {
-    fn draw(&self, paper: &mut Paper) {
-        let Self { passed, failed, skipped, .. } = self;
-        paper.line("");
-        paper.line(format_args!("{passed} passed, {failed} failed, {skipped} skipped"));
-    }
-
-    fn items(&self) -> Option<Vec<serde_json::Value>> {
-        items(&self.results)
-    }
-}

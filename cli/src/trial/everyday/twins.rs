@@ -5,6 +5,7 @@ use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use quorate_node::systems::system_file::{EventHosts, TestEvent};
+use quorate_ops::clock::{ms_of, now_ms, span};
 
 use super::super::testbed::until;
 use super::super::violation::{Checked, Requirement, Violation};
@@ -12,7 +13,6 @@ use super::cluster::Cluster;
 use super::records::Records;
 use super::{on_call, reported};
 use crate::lab::{self, Host, Lab, Mode, Subject};
-use crate::output::time::{ms_of, now_ms, span};
 
 /// The time that a cluster gets to recover by itself, before a person helps.
 const UNATTENDED: Duration = Duration::from_secs(30);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::pb::v1::{AgentState, GetProposalResponse};
 use quorate_proto::planner::When;
+use quorate_ops::settle::AGENT_OPTION;
 
 use super::super::event::Event;
 use super::super::page::{Advice, Operation, Page};
@@ -13,7 +14,6 @@ use super::super::violation::{Checked, Part};
 use super::guided::Route;
 use super::{Goal, NOTICE_MAX, Operator, attests_staying_off, by_another};
 use crate::lab::Host;
-use crate::view::settlement::AGENT_OPTION;
 
 /// The time that a running member gets to answer, or the agents to restart it.
 const AUTOMATION_MAX: Duration = Duration::from_secs(20);

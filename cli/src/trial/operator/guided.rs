@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_ops::failure::LocalReason;
 use serde::Deserialize;
+use quorate_ops::clock::now_ms;
 
 use super::super::event::Event;
 use super::super::printed;
@@ -15,7 +16,6 @@ use super::super::testbed::{COMMAND_MAX, Fate};
 use super::super::violation::{Checked, Part};
 use super::Operator;
 use crate::lab::{Host, Output};
-use crate::output::time::now_ms;
 
 /// A decision that takes longer, such as one that needs an override, is followed in `status`.
 const OPTIONS: &str = "--wait=30s -o json";

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use quorate_ops::clock::{ms_of, span};
+
 use super::super::page::Page;
 use super::super::violation::{Checked, Part, Violation};
 use super::Operator;
-use crate::output::time::{ms_of, span};
 
 /// The least time that a member gets to take part, from the decision of its rejoin.
 const JOIN_MIN: Duration = Duration::from_secs(30);
