@@ -2,7 +2,7 @@
 //!
 //! Parses the command line, calls [`quorate_ops`] and prints the result. Each module imports only
 //! from those before it: [`exit`], [`output`], [`view`], [`args`], [`confirm`], [`env`](mod@env),
-//! [`service`], [`demo`], [`lab`], [`trial`], [`command`].
+//! [`service`], [`demo`], [`command`].
 
 mod args;
 mod command;
@@ -12,10 +12,8 @@ mod env;
 mod exit;
 #[cfg(debug_assertions)]
 mod failpoint;
-mod lab;
 mod output;
 mod service;
-mod trial;
 mod view;
 
 use std::process::ExitCode;

@@ -45,11 +45,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "quorate-lab",
+        &["quorate-attest", "quorate-node", "quorate-ops", "quorate-platform", "quorate-proto"],
+    ),
+    (
         "quorate",
         &[
             "quorate-attest",
             "quorate-client",
             "quorate-coordinator",
+            "quorate-lab",
             "quorate-node",
             "quorate-ops",
             "quorate-platform",
@@ -67,6 +72,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quorate-proto", &["openraft", "redb"]),
     ("quorate-client", &["openraft", "redb", "clap", "reqwest", "zbus"]),
     ("quorate-node", &["openraft"]),
+    ("quorate-lab", &["clap", "comfy-table"]),
     ("quorate-ops", &["clap", "comfy-table"]),
     ("quorate", &["aws-lc-rs", "openssl"]),
 ];
@@ -79,7 +85,7 @@ const LAYERS: &[(&str, &str)] = &[
          deployment instructions etcd leader members texts decisions failover growth idle overload \
          recover steady votes board fleet results all summary",
     ),
-    ("cli/src", "exit failpoint output view args env confirm service demo lab trial command"),
+    ("cli/src", "exit failpoint output view args env confirm service demo command"),
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
@@ -399,6 +405,17 @@ fn the_planner_uses_no_client_clock_file_or_randomness() {
 }
 
 #[test]
+fn the_hosts_of_a_lab_know_nothing_of_its_histories() {
+    let (folder, mut found) = (root().join("cli/lab/src"), Vec::new());
+    sources(&folder, &mut found);
+    for path in found.iter().filter(|path| !path.starts_with(folder.join("history"))) {
+        let depth = path.strip_prefix(&folder).expect("inside").iter().count();
+        let names = names_from_the_root(&std::fs::read_to_string(path).expect("source"), depth);
+        assert!(!names.contains("history"), "{} imports `history`", path.display());
+    }
+}
+
+#[test]
 fn no_system_imports_another() {
     let (folder, mut found) = (root().join("node/src/systems"), Vec::new());
     sources(&folder, &mut found);
@@ -489,6 +506,7 @@ fn files_are_read_only_through_the_bounded_helper() {
     let mut found = Vec::new();
     for folder in [
         "cli/src",
+        "cli/lab/src",
         "cli/ops/src",
         "coordinator/src",
         "coordinator/store/src",

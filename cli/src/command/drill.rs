@@ -147,7 +147,7 @@ fn recovery(args: &RecoveryArgs, env: &Env) -> CommandResult {
             Ok(Exit::Ok)
         });
     }
-    let outcome = crate::lab::rehearsal::run(&args.config, &|stage| env.printer.explain(stage));
+    let outcome = quorate_lab::rehearsal::run(&args.config, &|stage| env.printer.explain(stage));
     env.printer.print(&outcome)?;
     Ok(match outcome {
         Outcome::Passed(_) => Exit::Ok,

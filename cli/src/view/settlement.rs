@@ -2,7 +2,7 @@
 
 use quorate_attest::id::Origin;
 use quorate_attest::wording;
-use quorate_ops::settle::{self, AGENT_OPTION, NONE_HEARD, Listing};
+use quorate_ops::settle::{self, AGENT_OPTION, Listing, NONE_HEARD};
 use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse};
 use serde::Serialize;
 

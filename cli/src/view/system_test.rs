@@ -1,8 +1,9 @@
 //! The results of `quorate system test`.
 
+use quorate_lab::history::{Entry, EverydayReport, Report, Row, Totals, Verdict};
+
 use crate::output::time::span;
 use crate::output::{Paper, Tone, View, items, wrap};
-use crate::trial::{Entry, EverydayReport, Report, Row, Totals, Verdict};
 
 /// The width at which a failure's lines are wrapped.
 const WIDTH: usize = 116;

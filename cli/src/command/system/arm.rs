@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
+use quorate_lab::rehearsal::{self, Rights};
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
 use quorate_node::gate::Gate;
@@ -24,7 +25,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::command::charter::edit::DraftArgs;
 use crate::env::{Env, block_on, interrupted, runtime};
 use crate::exit::{CommandResult, Exit};
-use crate::lab::rehearsal::{self, Rights};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 use crate::service;

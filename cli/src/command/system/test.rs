@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::value_parser;
+use quorate_lab::history::{Campaign, Plan};
+use quorate_lab::{Console, Screen, Subject};
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::lab::{Console, Screen, Subject};
 use crate::output::time::{now_ms, parse_span};
 use crate::output::{Format, Printer, View};
-use crate::trial::{Campaign, Plan};
 
 /// Arguments of `system test`.
 #[derive(Debug, clap::Args)]

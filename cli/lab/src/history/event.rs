@@ -1,0 +1,123 @@
+//! The kinds of event that a campaign counts, and the ones that a system cannot have.
+
+use crate::Subject;
+
+/// The properties of a system that decide which steps suit it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Traits {
+    /// Whether it has one writer, which a failover replaces.
+    pub fails_over: bool,
+    /// Whether its agents back its data up.
+    pub has_backups: bool,
+    /// Whether its test can make another cluster's data.
+    pub has_foreign_data: bool,
+    /// Whether Quorate can keep a majority on older disks from serving. That takes a reader which knows
+    /// what was flushed, or a system that does not form a cluster by itself.
+    pub stops_older_majority: bool,
+    /// The most members that a random history has.
+    pub members_max: usize,
+}
+
+impl Traits {
+    pub(super) fn of(subject: &Subject) -> Self {
+        Self {
+            fails_over: subject.is_single_writer(),
+            has_backups: subject.has_backups(),
+            members_max: if subject.allows_five_members() { 5 } else { 3 },
+            has_foreign_data: subject.has_foreign_data(),
+            stops_older_majority: subject.file().is_none() || subject.needs_cold_start(),
+        }
+    }
+
+    /// Returns whether a cluster that has lost all its data is restored from a backup.
+    pub(super) fn restores_data(self) -> bool {
+        self.has_backups && !self.fails_over
+    }
+}
+
+/// Something that happened in a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Event {
+    SharedCoordinators,
+    DedicatedCoordinators,
+    ReplacedHost,
+    NewKey,
+    Backup,
+    Restore,
+    DataBackup,
+    DataRestore,
+    Failover,
+    EarlierDisaster,
+    LaggingMember,
+    DamagedMember,
+    HungMember,
+    PowerLoss,
+    OldHostBack,
+    /// A declaration attested that hosts stay off, so that its survivor need not wait.
+    StaysOff,
+    /// A declaration attested only that hosts are off.
+    PoweredOff,
+    /// The operators signed a recovery through `quorate declare-dead`.
+    GuidedRecovery,
+    FiveMembers,
+    EmptiedDisk,
+    OlderDisk,
+    ForeignDisk,
+    HeldMember,
+    HiddenMajority,
+    InterruptedRecovery,
+    InterruptedCoordinatorRecovery,
+}
+
+impl Event {
+    /// Every kind, with its name in the output.
+    pub(super) const ALL: [(Self, &'static str); 26] = [
+        (Self::SharedCoordinators, "shared-coordinators"),
+        (Self::DedicatedCoordinators, "dedicated-coordinators"),
+        (Self::ReplacedHost, "replaced-host"),
+        (Self::NewKey, "new-key"),
+        (Self::Backup, "backup"),
+        (Self::Restore, "restore"),
+        (Self::DataBackup, "data-backup"),
+        (Self::DataRestore, "data-restore"),
+        (Self::Failover, "failover"),
+        (Self::EarlierDisaster, "earlier-disaster"),
+        (Self::LaggingMember, "lagging-member"),
+        (Self::DamagedMember, "damaged-member"),
+        (Self::HungMember, "hung-member"),
+        (Self::PowerLoss, "power-loss"),
+        (Self::OldHostBack, "old-host-back"),
+        (Self::StaysOff, "attested-stays-off"),
+        (Self::PoweredOff, "attested-powered-off"),
+        (Self::GuidedRecovery, "guided-recovery"),
+        (Self::FiveMembers, "five-members"),
+        (Self::EmptiedDisk, "emptied-disk"),
+        (Self::OlderDisk, "older-disk"),
+        (Self::ForeignDisk, "foreign-disk"),
+        (Self::HeldMember, "held-member"),
+        (Self::HiddenMajority, "hidden-majority"),
+        (Self::InterruptedRecovery, "interrupted-recovery"),
+        (Self::InterruptedCoordinatorRecovery, "interrupted-coordinator-recovery"),
+    ];
+
+    /// Returns why a system cannot have this event, if it cannot.
+    pub(super) fn obstacle(self, traits: Traits) -> Option<&'static str> {
+        if self == Self::Failover && !traits.fails_over {
+            Some("the system needs no failover from Quorate")
+        } else if matches!(self, Self::DataBackup | Self::DataRestore) && !traits.has_backups {
+            Some("the test gives the system's agents no backup store")
+        } else if matches!(self, Self::StaysOff | Self::PoweredOff | Self::GuidedRecovery)
+            && traits.fails_over
+        {
+            Some("the system recovers without a declaration")
+        } else if self == Self::DataRestore && !traits.restores_data() {
+            Some("the system is restored member by member")
+        } else if self == Self::FiveMembers && traits.members_max < 5 {
+            Some("the system's [test] does not set `five_members`")
+        } else if self == Self::ForeignDisk && !traits.has_foreign_data {
+            Some("the system's [test] has no command `foreign`")
+        } else {
+            None
+        }
+    }
+}
