@@ -45,7 +45,7 @@ Examples:
     #[command(after_help = "\
 Examples:
   quorate join grant dana.request
-  quorate join grant requests/*.request --deployment prod --note signed.note
+  quorate join grant requests/*.request --deployment prod --note signed.note --key ana.pem
 
 Each grant is written beside its request, as NAME.grant. It holds no secret.")]
     Grant(approve::GrantArgs),
@@ -70,11 +70,12 @@ its agents adds the cluster to the charter.")]
     /// Draft the first charter of a new deployment from requests, and create its TLS authority
     #[command(after_help = "\
 Examples:
-  quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3 --faults 1
-  quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3
+  quorate join found prod *.request --cluster kv --adapter etcd --members n1,n2,n3 --faults 1
+  quorate join found prod *.request --cluster kv --adapter etcd --members n1,n2,n3 --one-team
 
-Unlike `init`, it generates no key but the authority's. If the requests name parties, each party has
-its own authority, and it generates none.")]
+If each request has an operator, each is a party with one vote, unless you add --one-team. Unlike
+`init`, it generates no key but the authority's. If the requests name parties, each party has its own
+authority, and it generates none.")]
     Found(Box<describe::FoundArgs>),
 }
 

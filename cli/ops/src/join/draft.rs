@@ -151,7 +151,8 @@ impl Draft {
         Ok(Self { charter: finish(&charter)?, warnings })
     }
 
-    /// Drafts the first charter of a deployment, with the settings of `init`.
+    /// Drafts the first charter of a deployment, with the settings of `init`. Also returns a sentence
+    /// that says whether it has parties, and why.
     ///
     /// # Errors
     /// A member has no request, or the charter would be invalid.
@@ -160,8 +161,9 @@ impl Draft {
         cluster: &ClusterId,
         requests: &[Request],
         faults: Option<u32>,
+        is_one_team: bool,
         describe: Describe<'_>,
-    ) -> Result<Self, Failure> {
+    ) -> Result<(Self, String), Failure> {
         if network.as_str().split('/').any(|part| part == "demo") {
             return Err(Failure::usage(
                 "a network name with the part `demo` is reserved for the demo",
@@ -197,7 +199,8 @@ impl Draft {
                 "a deployment needs requests of coordinators and operators",
             ));
         }
-        if parties::are_named(requests)? {
+        let (has_parties, choice) = parties::are_founded(requests, is_one_team)?;
+        if has_parties {
             charter.set_parties();
         }
         parties::assign(&mut charter, &empty, requests)?;
@@ -208,7 +211,7 @@ impl Draft {
             if charter.has_parties() { faults_max(&charter) } else { faults_default(count) };
         charter.faults = faults.unwrap_or(default);
         check_addresses(&charter, BTreeMap::new())?;
-        Ok(Self { charter: finish(&charter)?, warnings })
+        Ok((Self { charter: finish(&charter)?, warnings }, choice))
     }
 }
 

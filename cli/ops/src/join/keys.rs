@@ -13,7 +13,7 @@ use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
 
 use super::party_folder::{OwnAuthority, record_party};
-use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request, RequestV2};
+use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request};
 use crate::failure::{Failure, LocalReason};
 use crate::signing::Signer;
 use crate::{clock, files, tls};
@@ -48,10 +48,7 @@ pub(super) const fn key_name(role: Role) -> &'static str {
 
 /// Returns whether `path` holds something that a new request must not replace.
 pub(crate) fn is_other_file(path: &Path) -> bool {
-    let is_request = |bytes: Vec<u8>| {
-        let mut first_lines = [Request::FIRST_LINE, RequestV2::FIRST_LINE].into_iter();
-        first_lines.any(|line| bytes.starts_with(line.as_bytes()))
-    };
+    let is_request = |bytes: Vec<u8>| bytes.starts_with(b"quorate-join-request/");
     path.exists() && !files::read_note(path).is_ok_and(is_request)
 }
 
@@ -79,11 +76,7 @@ pub fn request(
     }
     let moved = make_room(&folders, roles.move_aside)?;
     let made = generate(directory, network, roles).and_then(|request| {
-        let note = if request.needs_v2() {
-            sign(directory, &request, &RequestV2(request.clone()))?
-        } else {
-            sign(directory, &request, &request)?
-        };
+        let note = sign(directory, &request)?;
         file::replace(out, &note, Replace::DURABLE).map_err(|error| Failure::file(out, error))?;
         Ok((request, moved))
     });
@@ -106,7 +99,10 @@ pub fn replacement_steps(config: &quorate_coordinator::Config) -> String {
         request = request.option("--beside", format!("{}/{}", agent.cluster, agent.member));
     }
     if let Some(party) = charter.as_ref().and_then(|it| it.party_of_coordinator(config.id)) {
-        request = request.option("--party", party).option("--authority", "DIR");
+        request = request.option("--party", party);
+    }
+    if charter.as_ref().is_some_and(tls::has_pins) {
+        request = request.option("--authority", "DIR");
     }
     let approve = shell::quorate("join approve").argument("new/join.request");
     let approve = approve.option("--replace", format!("coordinator/{}", config.id));
@@ -170,6 +166,7 @@ fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Re
         operator: None,
         party: None,
         only_votes: roles.only_votes,
+        stored_digest: None,
     };
     if let Some(name) = &roles.party {
         let own = OwnAuthority::prepare(directory, roles.authority.as_deref(), network)?;
@@ -188,24 +185,20 @@ fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Re
     Ok(request)
 }
 
-/// Signs `statement`, the text of `request`, with each of its keys, and returns the note.
-fn sign<S: Statement + Clone>(
-    directory: &Path,
-    request: &Request,
-    statement: &S,
-) -> Result<Vec<u8>, Failure> {
-    statement.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
+/// Signs `request` with each of its keys, and returns the note.
+fn sign(directory: &Path, request: &Request) -> Result<Vec<u8>, Failure> {
+    request.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
     let mut lines = Vec::new();
     for (role, keys) in request.keys() {
         let path = directory.join(role.as_str()).join(key_name(role));
         if role == Role::Operator {
-            lines.extend(Signer::open(&path)?.try_sign(statement.clone())?.lines);
+            lines.extend(Signer::open(&path)?.try_sign(request.clone())?.lines);
         } else {
             let signer = NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?);
-            lines.push(signer.sign(statement));
+            lines.push(signer.sign(request));
         }
     }
-    Ok(Signed::new(statement.clone(), lines).to_bytes())
+    Ok(Signed::new(request.clone(), lines).to_bytes())
 }
 
 fn generate_keys(

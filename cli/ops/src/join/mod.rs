@@ -2,9 +2,10 @@
 //!
 //! 1. [`request`] generates the keys on the newcomer's host and writes a public [`Request`].
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
-//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public.
-//! 4. [`accept()`] completes the newcomer's folders, with empty stores. With parties, the grant is
-//!    signed, and the host's owner first agrees to its settings (`offer`).
+//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public,
+//!    and an operator signs it.
+//! 4. [`accept()`] completes the newcomer's folders, with empty stores. With parties, the
+//!    host's owner first agrees to its settings (`offer`).
 //!
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
 //! operator has signed (`signed_grant`).
@@ -16,6 +17,7 @@ pub(crate) mod fetch;
 mod grant;
 mod keys;
 pub(crate) mod launch;
+mod legacy;
 mod line;
 pub mod materials;
 mod offer;
@@ -37,3 +39,4 @@ pub use offer::Offer;
 pub use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};
+pub use signed_grant::may_grant;

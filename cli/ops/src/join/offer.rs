@@ -2,12 +2,16 @@
 //!
 //! With parties, another organisation has written the commands that this host would run. Nothing is
 //! written until the owner has agreed to exactly those, at a prompt or by their digest.
+//!
+//! A founder need not be an operator, so the grants of a first charter may be unsigned. Only a request
+//! that names its party demands a signature and the owner's consent from the start.
 
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::key::VerifierKey;
+use quorate_attest::number::Incarnation;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::TextWriter;
@@ -30,8 +34,9 @@ pub struct Offer<'a> {
     /// The grant, with its files as they would be written.
     grant: Grant,
     charter: Signed<Charter>,
-    /// The operator who has signed the grant. Only a deployment with parties needs one.
+    /// The operator who has signed the grant.
     signer: Option<KeyName>,
+    needs_consent: bool,
     authority: Option<OwnAuthority>,
     is_complete: bool,
 }
@@ -43,8 +48,8 @@ pub struct Offer<'a> {
 /// The grant is for other keys or is damaged, or a key has had a store before. A grant of a deployment
 /// with parties needs its owner's consent, so it is only saved for `quorate join accept`.
 pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
-    let offer = Offer::new(directory, grant, None)?;
-    if offer.is_complete() || !offer.has_parties() {
+    let offer = Offer::new(directory, grant, None, false)?;
+    if offer.is_complete() || !offer.needs_consent {
         return offer.accept();
     }
     let path = directory.join("join.grant");
@@ -58,16 +63,33 @@ pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
 
 impl<'a> Offer<'a> {
     /// Checks `grant` against the keys in `directory`, and applies the settings in the file `own`.
-    /// It writes nothing.
-    pub fn new(directory: &'a Path, grant: &Grant, own: Option<&Path>) -> Result<Self, Failure> {
+    /// It writes nothing. `is_compared` says that the owner has given the grant's fingerprint.
+    pub fn new(
+        directory: &'a Path,
+        grant: &Grant,
+        own: Option<&Path>,
+        is_compared: bool,
+    ) -> Result<Self, Failure> {
         let signed = Signed::<Charter>::parse(grant.charter.as_bytes());
         let signed = signed.map_err(|error| damaged(&chain(&error)))?;
         let charter = &signed.statement;
         let folders = Folder::all(directory, grant, charter)?;
+        let mut names_party = false;
         for folder in &folders {
-            check_party(&folder.path, charter, folder.key.name())?;
+            names_party |= check_party(&folder.path, charter, folder.key.name())?;
         }
-        let signer = charter.has_parties().then(|| signed_grant::signer(grant, &signed));
+        let is_first = charter.previous.is_none() && charter.origin.incarnation == Incarnation::MIN;
+        let needs_consent = charter.has_parties() && (names_party || !is_first);
+        let is_complete = folders.iter().all(Folder::is_complete);
+        let is_checked = grant.approval.is_some() || needs_consent;
+        if !(is_checked || is_first || is_compared || is_complete) {
+            let accept = shell::quorate("join accept").argument(directory.display());
+            return Err(Failure::unverified("the grant is refused: it is not signed").help(format!(
+                "ask an operator for a new one from `quorate join grant`, or for the fingerprint \
+                 that was printed with this one, and run `{accept} GRANT --fingerprint DIGEST`"
+            )));
+        }
+        let signer = is_checked.then(|| signed_grant::signer(grant, &signed));
         let signer = signer.transpose().map_err(|why| {
             Failure::unverified(format!("the grant is refused: {why}"))
                 .help("ask an operator for a new one from `quorate join grant`")
@@ -86,8 +108,13 @@ impl<'a> Offer<'a> {
             return Err(Failure::usage("--own: this grant configures no new agent")
                 .help("leave it out; to change an agent that has joined, edit its agent.toml"));
         }
-        let is_complete = folders.iter().all(Folder::is_complete);
-        Ok(Self { directory, grant: configured, charter: signed, signer, authority, is_complete })
+        let (grant, charter) = (configured, signed);
+        Ok(Self { directory, grant, charter, signer, needs_consent, authority, is_complete })
+    }
+
+    /// Returns whether the owner must agree to the settings even where there is no prompt.
+    pub fn needs_consent(&self) -> bool {
+        self.needs_consent
     }
 
     /// Returns whether the deployment has parties.
@@ -110,13 +137,19 @@ impl<'a> Offer<'a> {
         let charter = &self.charter.statement;
         let mut lines =
             vec![format!("The charter is {}, of epoch {}.", charter.id(), charter.epoch)];
-        let Some(signer) = &self.signer else { return lines };
         lines.extend(describe_parties(charter));
+        let Some(signer) = &self.signer else {
+            lines.push(
+                "The grant is not signed, so compare its fingerprint with its author.".to_owned(),
+            );
+            return lines;
+        };
+        let others = if charter.has_parties() { "two other parties" } else { "an operator" };
         let signers = self.charter.lines.iter().filter_map(|line| charter.operator_of_line(line));
         let signers = Vec::from_iter(signers.map(|key| last(key.name().as_str())));
         lines.push(format!(
             "The charter is signed by {}, and the grant by {}. Unless you have signed this charter \
-             yourself, compare its digest with two other parties.",
+             yourself, compare its digest with {others}.",
             signers.join(", "),
             last(signer.as_str())
         ));
@@ -136,7 +169,7 @@ impl<'a> Offer<'a> {
         Digest::of(writer.finish().as_bytes())
     }
 
-    /// Completes the folders. With parties, the caller must have the owner's consent to [`Offer::digest`].
+    /// Completes the folders. If it [`Offer::needs_consent`], the caller must have that to [`Offer::digest`].
     pub fn accept(&self) -> Result<Accepted, Failure> {
         let charter = &self.charter.statement;
         let mut accepted = complete(self.directory, &self.grant, charter, self.authority.as_ref())?;

@@ -81,16 +81,20 @@ pub(super) fn record_party(folder: &Path, party: &Domain) -> Result<(), Failure>
 }
 
 /// Refuses a charter that does not give `name` the party that its `folder` has asked for. A charter
-/// without parties would otherwise avoid the owner's consent.
-pub(super) fn check_party(folder: &Path, charter: &Charter, name: &KeyName) -> Result<(), Failure> {
+/// without parties would otherwise avoid the owner's consent. Returns whether it has asked for one.
+pub(super) fn check_party(
+    folder: &Path,
+    charter: &Charter,
+    name: &KeyName,
+) -> Result<bool, Failure> {
     let path = folder.join(PARTY_FILE);
     if !path.exists() {
-        return Ok(());
+        return Ok(false);
     }
     let text = files::read_edited(&path)?;
     let (asked, given) = (text.trim(), charter.party_of(name));
     if given.as_ref().is_some_and(|party| party.as_str() == asked) {
-        return Ok(());
+        return Ok(true);
     }
     let given = given.map_or_else(|| "no party".to_owned(), |party| format!("the party {party}"));
     Err(Failure::unverified(format!(

@@ -13,6 +13,7 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
 use quorate_platform::identity::Role;
 
+use super::legacy;
 use crate::deployment::HostPort;
 use crate::failure::{Failure, chain};
 use crate::{files, tls};
@@ -107,9 +108,7 @@ pub(super) struct PartyRole {
     pub(super) authority: Vec<u8>,
 }
 
-/// `quorate-join-request/v1`, or `/v2` if it names a party or limits the operator's rights.
-///
-/// Its [`Statement`] is the text of version 1, which has neither.
+/// `quorate-join-request/v2`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     pub(super) network: NetworkName,
@@ -119,14 +118,15 @@ pub struct Request {
     pub(super) party: Option<PartyRole>,
     /// Whether the operator's key may only vote.
     pub(super) only_votes: bool,
+    /// The digest of the text that was signed, if that is not today's.
+    pub(super) stored_digest: Option<Digest>,
 }
 
-/// A request as the text of version 2.
-#[derive(Clone)]
-pub(super) struct RequestV2(pub(super) Request);
-
 /// Verifies that each key of `request` has signed `signed`.
-fn check_signers<S: Statement>(signed: &Signed<S>, request: &Request) -> Result<Request, String> {
+pub(super) fn check_signers<S: Statement>(
+    signed: &Signed<S>,
+    request: &Request,
+) -> Result<(), String> {
     let keys: Vec<_> = request.keys().map(|(_, keys)| &keys.signing).collect();
     let signers = signed.verify_strict(Signatures::Verify, |line: &SignatureLine| {
         let mut keys = keys.iter().copied();
@@ -135,7 +135,7 @@ fn check_signers<S: Statement>(signed: &Signed<S>, request: &Request) -> Result<
     if signers.map_err(|error| chain(&error))?.len() != keys.len() {
         return Err("one of its keys has not signed it".to_owned());
     }
-    Ok(request.clone())
+    Ok(())
 }
 
 impl Request {
@@ -153,22 +153,16 @@ impl Request {
 
     /// Parses a note, and verifies that each of its keys signed it.
     pub(super) fn verified(note: &[u8]) -> Result<Self, String> {
-        if note.starts_with(RequestV2::FIRST_LINE.as_bytes()) {
-            let signed = Signed::<RequestV2>::parse(note).map_err(|error| chain(&error))?;
-            return check_signers(&signed, &signed.statement.0);
+        if let Some(read) = legacy::join_request(note) {
+            return read;
         }
         let signed = Signed::<Self>::parse(note).map_err(|error| chain(&error))?;
-        check_signers(&signed, &signed.statement)
+        check_signers(&signed, &signed.statement).map(|()| signed.statement)
     }
 
     /// Returns the digest by which the newcomer and the operators compare the request.
     pub fn fingerprint(&self) -> Digest {
-        if self.needs_v2() { RequestV2(self.clone()).digest() } else { self.digest() }
-    }
-
-    /// Returns whether version 1, which older releases read, cannot express it.
-    pub(super) fn needs_v2(&self) -> bool {
-        self.party.is_some() || self.only_votes
+        self.stored_digest.unwrap_or_else(|| self.digest())
     }
 
     /// Returns the party that it names.
@@ -228,12 +222,8 @@ impl Request {
         let agent = self.agent.iter().map(|(_, keys)| (Role::Agent, keys));
         coordinator.chain(agent).chain(self.operator.iter().map(|(_, keys)| (Role::Operator, keys)))
     }
-}
 
-impl Statement for Request {
-    const FIRST_LINE: &'static str = "quorate-join-request/v1";
-
-    fn write(&self, writer: &mut TextWriter) {
+    pub(super) fn write_roles(&self, writer: &mut TextWriter) {
         writer.line("network", &self.network);
         if let Some((CoordinatorRole { client, peer, beside }, keys)) = &self.coordinator {
             writer.line("coordinator", format!("{client} {peer} {}", or_dash(beside.as_ref())));
@@ -252,7 +242,7 @@ impl Statement for Request {
         }
     }
 
-    fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+    pub(super) fn read_roles(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
         let network = reader.value("network")?;
         let coordinator = with_keys(reader, "coordinator", |line| {
             let [client, peer, beside] = words(line)?;
@@ -269,19 +259,27 @@ impl Statement for Request {
             Some(AgentRole { member: member.parse().ok()?, address, port, program })
         })?;
         let operator = with_keys(reader, "operator", |line| line.parse().ok())?;
-        Ok(Self { network, coordinator, agent, operator, party: None, only_votes: false })
+        Ok(Self {
+            network,
+            coordinator,
+            agent,
+            operator,
+            party: None,
+            only_votes: false,
+            stored_digest: None,
+        })
     }
 }
 
-impl Statement for RequestV2 {
+impl Statement for Request {
     const FIRST_LINE: &'static str = "quorate-join-request/v2";
 
     fn write(&self, writer: &mut TextWriter) {
-        self.0.write(writer);
-        if self.0.only_votes {
+        self.write_roles(writer);
+        if self.only_votes {
             writer.line("rights", "vote");
         }
-        if let Some(PartyRole { name, authority }) = &self.0.party {
+        if let Some(PartyRole { name, authority }) = &self.party {
             writer.line("party", name);
             for line in authority.chunks(AUTHORITY_LINE_BYTES) {
                 writer.line("authority", Base64::encode_string(line));
@@ -290,7 +288,7 @@ impl Statement for RequestV2 {
     }
 
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
-        let mut request = Request::read(reader)?;
+        let mut request = Self::read_roles(reader)?;
         request.only_votes =
             reader.optional_with("rights", |word| (word == "vote").then_some(()))?.is_some();
         if let Some(name) = reader.optional_with("party", |word| word.parse().ok())? {
@@ -299,7 +297,7 @@ impl Statement for RequestV2 {
             let authority = Base64::decode_vec(&lines.concat()).unwrap_or_default();
             request.party = Some(PartyRole { name, authority });
         }
-        Ok(Self(request))
+        Ok(request)
     }
 }
 

@@ -5,6 +5,7 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
+use quorate_attest::key::VerifierKey;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
 use quorate_client::authorities::has_enough_signers;
@@ -57,6 +58,11 @@ impl Statement for Approval {
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
         Ok(Self { request: reader.value("request")?, grant: reader.value("grant")? })
     }
+}
+
+/// Returns whether a host would accept the signature of `key` on a grant under `charter`.
+pub fn may_grant(charter: &Charter, key: &VerifierKey) -> bool {
+    charter.operator.iter().any(|line| line.key == *key) && !charter.only_votes(key.name())
 }
 
 impl Grant {

@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::cluster::ClusterArgs;
 use super::system::SystemArgs;
 
+const FORMAT: &str = "quorate-cluster/v2";
+/// It has a subset of today's keys, and so needs no reader of its own.
 const FORMAT_1: &str = "quorate-cluster/v1";
-/// Adds `service`, `container`, `cometbft_home` and `full_nodes`.
-const FORMAT_2: &str = "quorate-cluster/v2";
 const HEADER: &str =
     "# The flags of a guarded cluster. `quorate join` configures new agents from them.\n";
 
@@ -57,7 +57,6 @@ impl Record {
     ) -> Result<Self, Failure> {
         let mut system = args.system.clone();
         system.anchor()?;
-        let format = if system.fits_format_1() { FORMAT_1 } else { FORMAT_2 };
         let absolute =
             |path: &PathBuf| std::path::absolute(path).map_err(|error| Failure::file(path, error));
         let member = |one: &NamedMember| match one.url.as_ref().or(one.address.as_ref()) {
@@ -66,7 +65,7 @@ impl Record {
         };
         let agents = args.members.iter().zip(agents);
         Ok(Self {
-            format: format.to_owned(),
+            format: FORMAT.to_owned(),
             cluster: args.cluster.to_string(),
             adapter: args.adapter.to_string(),
             members: args.members.iter().map(member).collect(),
@@ -137,10 +136,10 @@ impl Record {
         }
         let mut record: Self = toml::from_str(&files::read_edited(&path)?)
             .map_err(|error| invalid(redact::parser_message(&error)))?;
-        let is_known = matches!(record.format.as_str(), FORMAT_1 | FORMAT_2);
+        let is_known = matches!(record.format.as_str(), FORMAT | FORMAT_1);
         if !is_known || record.cluster != cluster.as_str() {
             return Err(invalid(format!(
-                "expected format = \"{FORMAT_1}\" or \"{FORMAT_2}\", and cluster = \"{cluster}\""
+                "expected format = \"{FORMAT}\" and cluster = \"{cluster}\""
             )));
         }
         if record.adapter == system_file::NAME {
@@ -228,12 +227,9 @@ mod tests {
     #[test]
     fn the_frozen_records_of_both_versions_are_written_back_whole() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
-        for (folder, cluster, is_first) in
-            [("join", "kv", true), ("cluster-2", "kv", false), ("cluster-2", "chain", false)]
-        {
+        for (folder, cluster) in [("join", "kv"), ("cluster-2", "kv"), ("cluster-2", "chain")] {
             let folder = fixtures.join(folder);
             let record = Record::read(&folder, &cluster.parse().unwrap()).unwrap();
-            assert_eq!(record.system.fits_format_1(), is_first);
             let text = files::read_edited(&folder.join(format!("cluster-{cluster}.toml"))).unwrap();
             let written: toml::Table = toml::to_string(&record).unwrap().parse().unwrap();
             assert_eq!(written, text.parse::<toml::Table>().unwrap());

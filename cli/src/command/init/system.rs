@@ -123,14 +123,6 @@ struct ChainArgs {
 }
 
 impl SystemArgs {
-    /// Returns whether version 1 of the cluster's record has a key for each given flag.
-    pub(super) fn fits_format_1(&self) -> bool {
-        self.service.is_none()
-            && self.container.is_none()
-            && self.chain.cometbft_home.is_none()
-            && self.chain.full_nodes.is_empty()
-    }
-
     /// Makes the paths absolute, so that they mean the same in another working directory.
     pub(super) fn anchor(&mut self) -> Result<(), Failure> {
         let paths = [

@@ -31,6 +31,9 @@ use crate::output::{Paper, View};
 /// The draft that `join found` writes.
 pub(super) const FIRST_CHARTER: &str = "first.charter";
 
+const UNSIGNED: &str = "the grants are not signed, so each owner must compare its fingerprint. To \
+                        sign them, add --key with an operator's key";
+
 /// The option that names the deployment's directory.
 #[derive(Debug, Args)]
 pub(in crate::command) struct DeploymentArg {
@@ -120,7 +123,7 @@ pub(crate) struct GrantArgs {
     /// Signed notes of the first charter, from `join found`; no coordinator is asked
     #[arg(long = "note", value_name = "FILE")]
     notes: Vec<PathBuf>,
-    /// The key that enrols new agents' journals, and with parties signs the grants. With --note, it
+    /// The key that enrols new agents' journals, and signs the grants. With --note, it
     /// also signs the first charter [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
@@ -216,7 +219,6 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     let in_force = join::signed_charter(&session, 0).await?;
     let standing = join::standing(&session, &in_force).await?;
     let is_approved = !requests.is_empty() && standing.lists(&requests);
-    let key = args.keys.first().map(PathBuf::as_path);
     let (signed, warnings) = if is_approved {
         env.printer.say("The charter lists these keys already, and is left unchanged.");
         (in_force, Vec::new())
@@ -224,7 +226,7 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
         let next = Signed::new(amend(&args.draft, &standing, &requests, env)?.charter, Vec::new());
         // A trial: a failure after the amendment would leave coordinators that cannot start.
         let granting = GrantInputs { deployment, own_ca: args.own_ca, signed: &next, env };
-        granting.issue_unsigned(&requests, &standing.coordinators, Some(&session))?;
+        granting.issue(&requests, &standing.coordinators, Some(&session))?;
         let (old, keys) = (&standing.charter, &args.keys);
         let exit =
             Box::pin(charter::sign_and_pass_on(old, next, keys, &args.submission, env)).await?;
@@ -240,7 +242,13 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     };
     // Issue first: a failure after the amendment would leave coordinators that cannot start.
     let granting = GrantInputs { deployment, own_ca: args.own_ca, signed: &signed, env };
-    let grants = granting.issue_as(key, &requests, &standing.coordinators, Some(&session))?;
+    let mut grants = granting.issue(&requests, &standing.coordinators, Some(&session))?;
+    // The amendment may remove one of its own signers.
+    let stays = |key: &&PathBuf| {
+        files::read_public(key).is_ok_and(|key| join::may_grant(&signed.statement, &key))
+    };
+    let key = args.keys.iter().find(stays).or(args.keys.first()).map(PathBuf::as_path);
+    granting.sign(&mut grants, &requests, key)?;
     let is_dry_run = args.submission.mutation.dry_run;
     if !is_approved {
         let answer = charter::send(&signed, &args.submission, None, env).await?;
@@ -272,18 +280,23 @@ pub(super) async fn grant(args: &GrantArgs, env: &Env) -> CommandResult {
     };
     let granting =
         GrantInputs { deployment: &args.deployment, own_ca: args.own_ca, signed: &signed, env };
-    let grants =
-        granting.issue_as(args.key.as_deref(), &requests, &coordinators, session.as_ref())?;
+    let mut grants = granting.issue(&requests, &coordinators, session.as_ref())?;
+    let is_signed = session.is_some() || args.key.is_some();
+    if is_signed {
+        granting.sign(&mut grants, &requests, args.key.as_deref())?;
+    }
     // The founder's own grant needs no second reading.
     let own = args.key.as_deref().filter(|_| signed.statement.has_parties());
     let own = own.map(|key| file::parent(file::parent(key))).and_then(|directory| {
         grants.iter().zip(&args.requests).enumerate().find_map(|(at, ((grant, _), request))| {
-            let offer = Offer::new(directory, grant, None).ok().filter(|it| !it.is_complete())?;
+            let offer =
+                Offer::new(directory, grant, None, false).ok().filter(|it| !it.is_complete())?;
             consent::show(&offer, env);
             Some((at, consent::command(&offer, directory, &request.with_extension("grant"), None)))
         })
     });
     let mut view = granting.write(&args.requests, grants)?;
+    view.warnings.extend((!is_signed).then(|| UNSIGNED.to_owned()));
     if let Some((at, command)) = own {
         view.next_steps[at] = format!("{command}  # your own, with the settings above");
     }
@@ -311,9 +324,11 @@ fn founding(args: &GrantArgs, env: &Env) -> Result<Signed<Charter>, Failure> {
         }
         let own = Signer::open(key)?.try_sign(signed.statement)?;
         signed = Signed::new(own.statement, [signed.lines, own.lines].concat());
-    } else if signed.statement.has_parties() {
-        return Err(Failure::usage("the charter has parties, so its grants must be signed")
-            .help("add --key with your operator's key, such as DIR/operator/key.pem"));
+    } else if tls::has_pins(&signed.statement) {
+        return Err(Failure::usage(
+            "the requests of this charter name parties, so its grants must be signed",
+        )
+        .help("add --key with your operator's key, such as DIR/operator/key.pem"));
     }
     History::found(&Leaf::Charter(signed.clone()), Signatures::Verify).map_err(|error| {
         Failure::unverified(format!("the first charter is refused: {}", chain(&error)))
@@ -355,39 +370,33 @@ pub(in crate::command) struct GrantInputs<'a> {
 }
 
 impl GrantInputs<'_> {
-    /// Returns the grant of each request, with its warnings. With parties, the identity's key signs them.
-    pub(in crate::command) fn issue(
+    /// Signs `grants` with `key`, or else with the identity's key.
+    fn sign(
         &self,
+        grants: &mut [(Grant, Vec<String>)],
         requests: &[Request],
-        coordinators: &BTreeMap<u64, CoordinatorAddress>,
-        session: Option<&Session>,
-    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
-        self.issue_as(None, requests, coordinators, session)
-    }
-
-    /// Works like [`Self::issue`], and signs with `key` if there is one.
-    fn issue_as(
-        &self,
         key: Option<&Path>,
-        requests: &[Request],
-        coordinators: &BTreeMap<u64, CoordinatorAddress>,
-        session: Option<&Session>,
-    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
-        let mut grants = self.issue_unsigned(requests, coordinators, session)?;
-        // Hosts of earlier releases read only unsigned grants, and never join parties.
-        if self.signed.statement.has_parties() && !grants.is_empty() {
-            let signer = match key {
-                Some(key) => Signer::open(key)?,
-                None => Signer::of(None, &self.env.context()?)?,
-            };
-            for ((grant, _), request) in grants.iter_mut().zip(requests) {
-                grant.sign(request, &signer)?;
-            }
+    ) -> Result<(), Failure> {
+        if grants.is_empty() {
+            return Ok(());
         }
-        Ok(grants)
+        let signer = match key {
+            Some(key) => Signer::open(key)?,
+            None => Signer::of(None, &self.env.context()?)?,
+        };
+        if !join::may_grant(&self.signed.statement, signer.vkey()) {
+            return Err(Failure::usage(format!(
+                "{} cannot sign the grants: the charter lists no such operator with full rights",
+                signer.name()
+            ))
+            .help("add --key with the key of such an operator"));
+        }
+        let mut each = grants.iter_mut().zip(requests);
+        each.try_for_each(|((grant, _), request)| grant.sign(request, &signer))
     }
 
-    fn issue_unsigned(
+    /// Returns the unsigned grant of each request, with its warnings.
+    pub(in crate::command) fn issue(
         &self,
         requests: &[Request],
         coordinators: &BTreeMap<u64, CoordinatorAddress>,

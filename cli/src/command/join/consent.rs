@@ -82,6 +82,7 @@ pub(super) fn take(offer: &Offer<'_>, confirmed: Option<Digest>, env: &Env) -> R
         Some(given) if given == offer.digest() => return Ok(()),
         Some(_) => "the settings or the charter differ from those that --confirm names",
         None if !offer.has_parties() => return Ok(()),
+        None if !confirm::can_ask() && !offer.needs_consent() => return Ok(()),
         None if !confirm::can_ask() => "this host's owner has not agreed to the settings",
         None => {
             let answer =

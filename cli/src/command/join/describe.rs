@@ -24,6 +24,10 @@ use crate::output::{Paper, View};
 /// The first agent's port after a coordinator's two default ports.
 const AGENT_PORT_DEFAULT: u16 = PORT_DEFAULT + 2;
 
+const NO_PINS: &str = "no party has a TLS authority of its own in the charter, so whoever issues \
+                       certificates can connect under any name, although not vote. Requests made \
+                       with --party NAME avoid that";
+
 /// Arguments of `join cluster`.
 #[derive(Debug, Args)]
 pub(crate) struct DescribeArgs {
@@ -40,7 +44,7 @@ pub(crate) struct DescribeArgs {
 /// Arguments of `join found`.
 #[derive(Debug, Args)]
 pub(crate) struct FoundArgs {
-    /// The directory to create, for the cluster's description, the draft and, without parties, the authority
+    /// The directory to create, for the cluster's description, the draft and, unless the requests name parties, the authority
     dir: PathBuf,
     /// The requests of all coordinators, agents and operators; coordinators get ids in this order
     #[arg(required = true, value_name = "REQUEST")]
@@ -49,6 +53,10 @@ pub(crate) struct FoundArgs {
     /// parties, as many as possible]
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
+    /// The requests are all one team's, so create no parties [default: if each request has an
+    /// operator, each becomes a party with one vote]
+    #[arg(long)]
+    one_team: bool,
     /// The first agent's port for the other agents; the rest count up
     #[arg(long, default_value_t = AGENT_PORT_DEFAULT, value_name = "PORT")]
     agent_port: u16,
@@ -62,6 +70,9 @@ struct WrittenView {
     file: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     charter: Option<String>,
+    /// Whether a new deployment has parties, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    choice: Option<String>,
     /// Each party's keys, and the number of dishonest parties that are tolerated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parties: Vec<String>,
@@ -74,7 +85,7 @@ impl View for WrittenView {
         let mut facts = vec![("file", self.file.display().to_string())];
         facts.extend(self.charter.clone().map(|id| ("charter", id)));
         paper.facts(&facts);
-        self.parties.iter().for_each(|line| paper.line(line));
+        self.choice.iter().chain(&self.parties).for_each(|line| paper.line(line));
         draw_advice(paper, &self.warnings, "Next", &self.next_steps);
     }
 }
@@ -95,6 +106,7 @@ pub(super) fn cluster(args: &DescribeArgs, env: &Env) -> CommandResult {
     env.printer.print(&WrittenView {
         file,
         charter: None,
+        choice: None,
         parties: Vec::new(),
         warnings,
         next_steps,
@@ -132,15 +144,17 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
         Err(Failure::usage(format!("a request names the cluster {}, not {cluster}", query.cluster))
             .help("add further clusters later, with `quorate join cluster`"))
     };
-    let draft = Draft::founding(network, cluster, &requests, args.faults, &describe)?;
+    let (draft, choice) =
+        Draft::founding(network, cluster, &requests, args.faults, args.one_team, &describe)?;
     warnings.extend(warning_lines(&draft.charter.warnings()));
     warnings.extend(draft.charter.party_warnings());
     warnings.extend(draft.warnings);
     let parties = describe_parties(&draft.charter);
-    if parties.is_empty() {
-        tls::create_authority(&args.dir, network)?;
-    } else {
+    if tls::has_pins(&draft.charter) {
         fs::create_dir_all(&args.dir).map_err(|error| Failure::file(&args.dir, error))?;
+    } else {
+        tls::create_authority(&args.dir, network)?;
+        warnings.extend(draft.charter.has_parties().then(|| NO_PINS.to_owned()));
     }
     record.write(&args.dir)?;
     let file = args.dir.join(FIRST_CHARTER);
@@ -150,17 +164,20 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
         .requests
         .iter()
         .fold(shell::quorate("join grant"), |it, one| it.argument(one.display()));
-    let (signers, key) = if parties.is_empty() {
-        ("each operator", "")
-    } else {
-        ("each other party", " --key DIR/operator/key.pem")
-    };
+    let signers = if parties.is_empty() { "each other operator" } else { "each other party" };
     let grant = grant.option("--deployment", args.dir.display());
     let next_steps = vec![
         format!("{sign} --key DIR/operator/key.pem > NAME.note  # {signers}"),
-        format!("{grant} --note NOTE --note NOTE{key}"),
+        format!("{grant} --note NOTE --note NOTE --key DIR/operator/key.pem"),
     ];
     let charter = Some(draft.charter.id().to_string());
-    env.printer.print(&WrittenView { file, charter, parties, warnings, next_steps })?;
+    env.printer.print(&WrittenView {
+        file,
+        charter,
+        choice: Some(choice),
+        parties,
+        warnings,
+        next_steps,
+    })?;
     Ok(Exit::Ok)
 }

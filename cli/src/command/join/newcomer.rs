@@ -78,7 +78,8 @@ pub(crate) struct AcceptArgs {
     dir: PathBuf,
     /// The grant
     grant: PathBuf,
-    /// Refuse a grant with another fingerprint than this one, which the operator saw
+    /// Refuse a grant with another fingerprint than this one, which the operator saw. An unsigned
+    /// grant needs it, except at a founding
     #[arg(long, value_name = "DIGEST")]
     fingerprint: Option<Digest>,
     /// Your own settings for the agent, such as its member's start command; they replace the grant's
@@ -207,7 +208,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         ))
         .help("copy the grant again; each run of `quorate join grant` writes a new one"));
     }
-    let offer = Offer::new(&args.dir, &grant, args.own.as_deref())?;
+    let offer = Offer::new(&args.dir, &grant, args.own.as_deref(), args.fingerprint.is_some())?;
     if args.dry_run {
         let accept = consent::command(&offer, &args.dir, &args.grant, args.own.as_deref());
         env.printer.print(&OfferView::of(&offer, vec![accept]))?;

@@ -10,7 +10,7 @@ addresses=(
 )
 step 'join request' "${addresses[@]}"
 grep -rl 'PRIVATE KEY' host[123] ana ben chen | xargs sha256sum > keys
-step 'join found' "${addresses[@]}" "s/$/ --agent-port $((PORT + 10))/"
+says 'one team without parties' step 'join found' "${addresses[@]}" "s/$/ --agent-port $((PORT + 10))/"
 step 'charter sign'
 refused 'the first charter is refused' quorate join grant ./*.request --deployment prod --note ana.note
 step 'join grant'

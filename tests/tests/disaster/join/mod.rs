@@ -19,6 +19,11 @@ fn the_frozen_request_grant_description_and_directory_still_open() {
 }
 
 #[test]
+fn a_later_grant_is_signed_or_else_needs_its_fingerprint() {
+    run("signed");
+}
+
+#[test]
 #[ignore = "a minute"]
 fn every_coordinator_is_replaced_and_nothing_else_restarts() {
     run("coordinators");
@@ -57,6 +62,11 @@ fn a_deployment_is_founded_without_a_private_key_leaving_its_host() {
 #[test]
 fn parties_are_founded_and_a_host_takes_only_the_settings_that_its_owner_has_seen() {
     run("parties");
+}
+
+#[test]
+fn separate_organisations_become_parties_unless_they_are_one_team() {
+    run("organisations");
 }
 
 #[test]

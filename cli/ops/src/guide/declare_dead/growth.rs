@@ -429,8 +429,10 @@ impl Guide<'_> {
         let missing = Vec::from_iter(requests.iter().filter(|it| granted(it).is_none()).cloned());
         if !missing.is_empty() {
             for (member, request) in &missing {
-                let grant = Box::pin(self.issue(request, true)).await?;
-                grant.map_or(Ok(()), |grant| grant.write(&here().join(grant_file(member))))?;
+                if let Some(mut grant) = Box::pin(self.issue(request, true)).await? {
+                    grant.sign(request, &Signer::open(&self.keys()?.swap_remove(0).0)?)?;
+                    grant.write(&here().join(grant_file(member)))?;
+                }
             }
         } else if !waits && self.memory.drafter.is_none() && self.is_settling() {
             return self.reporter.pause().await;

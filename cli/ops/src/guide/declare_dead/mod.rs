@@ -107,7 +107,7 @@ pub trait Commands {
     fn concessions(&self, plan: &Plan) -> Vec<String>;
     /// Describes a cluster from the record that `init` wrote.
     fn describe(&self, query: &Query) -> Result<Cluster, Failure>;
-    /// Returns the grant of each request with its warnings, as `join grant` does.
+    /// Returns the unsigned grant of each request, with its warnings.
     fn issue_grants(
         &self,
         signed: &Signed<Charter>,

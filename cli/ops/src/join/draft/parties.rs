@@ -11,17 +11,49 @@ use crate::join::request::{PartyRole, Request};
 use crate::names::last;
 use crate::tls;
 
-/// Returns whether the requests of a first charter name parties. Either all do, or none.
-pub(super) fn are_named(requests: &[Request]) -> Result<bool, Failure> {
-    let is_named = requests.iter().any(|request| request.party.is_some());
-    match requests.iter().find(|request| is_named && request.party.is_none()) {
-        None => Ok(is_named),
-        Some(request) => Err(Failure::usage(format!(
-            "the request for {} names no party, although others do",
-            request.roles().join(", ")
-        ))
-        .help("make it again with --party NAME")),
+/// Returns whether the requests of a first charter found parties, and a sentence that says why.
+pub(super) fn are_founded(
+    requests: &[Request],
+    is_one_team: bool,
+) -> Result<(bool, String), Failure> {
+    let roles = |request: &Request| request.roles().join(", ");
+    if let Some(party) = requests.iter().find_map(Request::party) {
+        if is_one_team {
+            return Err(Failure::usage(format!("--one-team: a request names the party {party}"))
+                .help("leave out --one-team, or make the requests again without --party"));
+        }
+        return match requests.iter().find(|request| request.party.is_none()) {
+            None => {
+                Ok((true, "The requests name parties, and each party has one vote.".to_owned()))
+            }
+            Some(request) => Err(Failure::usage(format!(
+                "the request for {} names no party, although others do",
+                roles(request)
+            ))
+            .help("make it again with --party NAME")),
+        };
     }
+    let why = if is_one_team {
+        "--one-team says so".to_owned()
+    } else if let Some(request) = requests.iter().find(|it| own_party(it).is_none()) {
+        format!("the request for {} has no operator with full rights", roles(request))
+    } else if requests.len() < 2 {
+        "there is only one request".to_owned()
+    } else {
+        let chosen = "Each request has an operator, so each becomes a party with one vote. If they \
+                      all belong to one team, found again with --one-team.";
+        return Ok((true, chosen.to_owned()));
+    };
+    let chosen = format!(
+        "The deployment is one team without parties, because {why}. Any of its operators can veto \
+         or pause. Separate organisations make their requests with --party NAME."
+    );
+    Ok((false, chosen))
+}
+
+/// Returns the party that `request` would be by itself, which is named after its operator.
+fn own_party(request: &Request) -> Option<Domain> {
+    request.operator.as_ref().filter(|_| !request.only_votes)?.0.as_str().parse().ok()
 }
 
 /// Records the owner and the rights of everything that `requests` have added to `charter`.
@@ -42,7 +74,7 @@ pub(super) fn assign(
             "make it again without --party, or see docs/how-to/run-a-consortium.md to adopt them",
         ));
     }
-    // A deployment that has adopted parties may still share one authority.
+    // Parties that were adopted, or that no request named, may share one authority.
     let pins_authorities = !old.has_parties() || tls::has_pins(old);
     let mut owners = Vec::new();
     for request in requests {
@@ -59,7 +91,11 @@ pub(super) fn assign(
             return Err(Failure::usage(format!(
                 "a request of the party {party} names {name}, which belongs to the party {other}"
             ))
-            .help("make it again with a name of its own, or with the right --party"));
+            .help(if request.party.is_none() && !old.has_parties() {
+                "add --one-team, or make the requests again with --party NAME"
+            } else {
+                "make it again with a name of its own, or with the right --party"
+            }));
         }
     }
     Ok(())
@@ -71,16 +107,16 @@ fn limit_to_votes(charter: &mut Charter, request: &Request) -> Result<(), Failur
     let Some(line) = lines.find(|line| line.key.public() == keys.signing.public()).cloned() else {
         return Ok(());
     };
-    charter.set_only_votes(&line).map_err(|_| too_long("operator", name.as_str(), 56))?;
-    if charter.only_votes(line.key.name()) {
-        return Ok(());
-    }
-    Err(Failure::usage(format!("{name} may only vote, which needs rules version 4"))
-        .help("upgrade every coordinator and agent, then run `quorate charter set version=4`"))
+    charter.set_only_votes(&line).map_err(|_| too_long("operator", name.as_str(), 56))
 }
 
-/// Returns the party that `request` names, or else the owner of what it replaces.
+/// Returns the party that `request` names, or else the owner of what it replaces, or else its own.
 fn owner(charter: &Charter, old: &Charter, request: &Request) -> Result<Domain, Failure> {
+    // Founders replace nothing.
+    let founder = || own_party(request).filter(|_| !old.has_parties());
+    if let Some(party) = request.party().cloned().or_else(founder) {
+        return Ok(party);
+    }
     let inherited = || Some(possessions(charter, request).into_iter().next()?.1);
     let of_replaced_coordinator = || {
         let mut removed = old.node_ids().filter(|id| charter.node_ids().all(|kept| kept != *id));
@@ -88,12 +124,22 @@ fn owner(charter: &Charter, old: &Charter, request: &Request) -> Result<Domain, 
         let id = removed.next().filter(|_| is_alone && removed.next().is_none())?;
         old.party_of_coordinator(id)
     };
-    request.party().cloned().or_else(inherited).or_else(of_replaced_coordinator).ok_or_else(|| {
+    // An operator without a host may well work for a party that exists, and must not add a vote to it.
+    let has_host = request.agent.is_some() || request.coordinator.is_some();
+    let newcomer = || {
+        let party = own_party(request).filter(|party| !old.parties().contains(party));
+        party.filter(|_| has_host && !tls::has_pins(old))
+    };
+    inherited().or_else(of_replaced_coordinator).or_else(newcomer).ok_or_else(|| {
         Failure::usage(format!(
             "the charter has parties, and the request for {} names none",
             request.roles().join(", ")
         ))
-        .help("make it again with --party NAME; an existing party also adds --authority DIR")
+        .help(if tls::has_pins(old) {
+            "make it again with --party NAME; an existing party also adds --authority DIR"
+        } else {
+            "make it again with --party NAME"
+        })
     })
 }
 

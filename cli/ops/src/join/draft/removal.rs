@@ -247,7 +247,7 @@ mod tests {
         let cluster = Cluster::new(name.clone(), adapter, members, BTreeMap::new(), Vec::new());
         let describe = |_: &Query| Ok(cluster.clone());
         let standing = Standing {
-            charter: Draft::founding(&network, &name, &requests, None, &describe)?.charter,
+            charter: Draft::founding(&network, &name, &requests, None, false, &describe)?.0.charter,
             coordinators: BTreeMap::new(),
             last_id: count.into(),
             used: BTreeSet::new(),
