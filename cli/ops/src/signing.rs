@@ -4,12 +4,11 @@
 pub mod guard;
 mod ssh_agent;
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{IdError, KeyName, Nonce, Sentence};
-use quorate_attest::key::{KeyType, NoteSigner};
+use quorate_attest::key::{KeyType, NoteSigner, SigningKey, VerifierKey};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
@@ -22,7 +21,7 @@ use crate::session::Context;
 ///
 /// If the key is in `ssh-agent`, a signature can fail after the signer was opened.
 pub struct Signer {
-    signer: NoteSigner,
+    key: Box<dyn SigningKey>,
     path: PathBuf,
     is_in_agent: bool,
 }
@@ -36,8 +35,7 @@ impl Signer {
     pub fn open(path: &Path) -> Result<Self, Failure> {
         if let Some(vkey) = files::ssh_key::read(path)? {
             let key = Box::new(AgentKey::open(&vkey)?);
-            let signer = NoteSigner::external(vkey.name().clone(), vkey.public().clone(), key);
-            return Ok(Self { signer, path: path.to_owned(), is_in_agent: true });
+            return Ok(Self { key, path: path.to_owned(), is_in_agent: true });
         }
         let (secret, vkey) = files::read_key(path)?;
         if vkey.key_type() != KeyType::Note {
@@ -46,8 +44,8 @@ impl Signer {
                 path.display()
             )));
         }
-        let signer = NoteSigner::new(vkey.name().clone(), secret);
-        Ok(Self { signer, path: path.to_owned(), is_in_agent: false })
+        let key = Box::new(NoteSigner::new(vkey.name().clone(), secret));
+        Ok(Self { key, path: path.to_owned(), is_in_agent: false })
     }
 
     /// Loads the given key, or else `key.pem` of the caller's identity.
@@ -67,7 +65,12 @@ impl Signer {
 
     /// Returns the key's name.
     pub fn name(&self) -> &KeyName {
-        self.signer.vkey().name()
+        self.vkey().name()
+    }
+
+    /// Returns the key that verifies its signatures.
+    pub fn vkey(&self) -> &VerifierKey {
+        self.key.vkey()
     }
 
     /// Returns the key's path. Its guard is stored beside it.
@@ -75,9 +78,9 @@ impl Signer {
         &self.path
     }
 
-    /// Returns the underlying signer, for a guard. Sign with it only inside [`catch_refusal`].
-    pub fn inner(&self) -> &NoteSigner {
-        &self.signer
+    /// Returns the key itself, for a guard.
+    pub fn inner(&self) -> &dyn SigningKey {
+        &*self.key
     }
 
     /// Signs a statement other than a vote.
@@ -85,13 +88,7 @@ impl Signer {
     /// # Errors
     /// The key is in `ssh-agent`, which refuses or does not answer.
     pub fn try_sign<S: Statement>(&self, statement: S) -> Result<Signed<S>, Failure> {
-        Ok(self.signer.try_signed(statement)?)
-    }
-
-    /// Like [`Signer::try_sign`], but a failure unwinds to [`catch_refusal`].
-    #[deprecated(note = "use `try_sign`, which returns a refusal of ssh-agent")]
-    pub fn sign<S: Statement>(&self, statement: S) -> Signed<S> {
-        self.try_sign(statement).unwrap_or_else(|failure| resume_unwind(Box::new(failure)))
+        Ok(Signed::by(self.inner(), statement)?)
     }
 
     /// Adds this signature to a statement that another operator began and printed.
@@ -107,22 +104,6 @@ impl Signer {
         lines.extend(own.lines);
         Ok(Signed::new(begun.statement, lines))
     }
-}
-
-/// Runs `operation`, and returns a refusal of `ssh-agent` as its failure.
-///
-/// Only [`Signer::sign`] and signatures through [`Signer::inner`] need it. They cannot return a
-/// refusal, so it unwinds to this call, and no statement is written or sent without its signature.
-///
-/// # Errors
-/// The operation's own failure, or the refusal.
-pub fn catch_refusal<T>(operation: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
-    catch_unwind(AssertUnwindSafe(operation)).unwrap_or_else(|payload| {
-        match payload.downcast::<Failure>() {
-            Ok(refusal) => Err(*refusal),
-            Err(panic) => resume_unwind(panic),
-        }
-    })
 }
 
 /// Generates a nonce.
@@ -141,7 +122,7 @@ pub fn sentence(flag: &str, text: &str, charter: &Charter) -> Result<Sentence, F
     if charter.check_reason(&reason).is_ok() {
         return Ok(reason);
     }
-    let help = "shorten it, or upgrade to version 2 with `quorate charter next --upgrade`";
+    let help = "shorten it, or run `quorate upgrade` first";
     Err(too_long(flag, reason.as_str().len(), charter.reason_bytes_max()).help(help))
 }
 

@@ -152,7 +152,7 @@ fn sign(args: SignArgs, env: &Env) -> CommandResult {
         nonce: args.nonce,
     };
     let guard = env.guard(&signer)?;
-    let permit = guard.try_sign_permit(signer.inner(), &request, state.as_ref())??;
+    let permit = guard.sign_permit(signer.inner(), &request, state.as_ref())?;
     env.printer.say(format!(
         "{} has signed a permit: {} of {} may start once without a fresh head",
         signer.name(),

@@ -110,13 +110,13 @@ fn etcd_in_a_container_gets_commands_instead_of_a_process() {
 }
 
 #[test]
-fn the_record_has_the_oldest_version_that_holds_its_flags() {
-    for (flags, version) in [(&[][..], 1), (&["--service", "docker"][..], 2)] {
+fn the_record_has_the_newest_version_whatever_its_flags() {
+    for flags in [&[][..], &["--service", "docker"]] {
         let directory = tempfile::tempdir().expect("a directory");
         init(directory.path(), "etcd", flags).good();
         let path = directory.path().join("prod/cluster-kv.toml");
         let record = fs::read_to_string(path).expect("the record");
-        assert!(record.contains(&format!("quorate-cluster/v{version}")), "{record}");
+        assert!(record.contains("quorate-cluster/v2"), "{record}");
     }
 }
 

@@ -6,6 +6,7 @@ use std::thread;
 
 use crate::common::{proposal, signer, time};
 use quorate_attest::id::{CharterId, Digest};
+use quorate_attest::incarnation::Release;
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, TreeSize};
 use quorate_attest::operator_statement::IncarnationStatement;
@@ -54,9 +55,14 @@ fn the_guard_signs_only_one_successor_of_an_origin() {
         charter: CharterId(Digest::of(b"charter")),
         reason: reason.parse().expect("a sentence"),
     };
-    guard.sign_incarnation(&signer("ana"), successor("rack 7 burnt")).expect("first");
-    guard.sign_incarnation(&signer("ana"), successor("rack 7 burnt")).expect("again");
-    let other = guard.sign_incarnation(&signer("ana"), successor("another story"));
+    guard
+        .sign_incarnation(&signer("ana"), successor("rack 7 burnt"), &Release::default())
+        .expect("first");
+    guard
+        .sign_incarnation(&signer("ana"), successor("rack 7 burnt"), &Release::default())
+        .expect("again");
+    let other =
+        guard.sign_incarnation(&signer("ana"), successor("another story"), &Release::default());
     assert!(matches!(other, Err(GuardError::SignedOtherwise { .. })), "{other:?}");
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Report;
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::{Digest, KeyName, MemberId, Nonce};
-use quorate_attest::key::{ExternalKey, NoteSigner, SignRefused, StatementText};
+use quorate_attest::key::{SignRefused, SigningKey, StatementText, VerifierKey};
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::LeafIndex;
@@ -530,14 +530,14 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
 }
 
 /// A fake of a key whose holder declines every prompt.
-struct RefusingKey;
+struct RefusingKey(VerifierKey);
 
-impl ExternalKey for RefusingKey {
-    fn sign(&self, _: StatementText<'_>) -> [u8; 64] {
-        panic!("the refusal must be returned")
+impl SigningKey for RefusingKey {
+    fn vkey(&self) -> &VerifierKey {
+        &self.0
     }
 
-    fn try_sign(&self, _: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+    fn signature(&self, _: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
         Err(SignRefused::new("declined".to_owned(), "confirm the prompt".to_owned()))
     }
 }
@@ -546,30 +546,33 @@ impl ExternalKey for RefusingKey {
 fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
     let mut site = Site::new();
     let ana = note_signer("operator", "ana");
-    let (name, public) = (ana.vkey().name().clone(), ana.vkey().public().clone());
-    let refusing = NoteSigner::external(name, public, Box::new(RefusingKey));
+    let refusing = RefusingKey(ana.vkey().clone());
     let request = site.gate("n2", &[]).request_permit().expect("a request");
     let (declaration, guard) = (site.declaration(), site.guard());
-    let vote = |key, verdict| guard.try_sign_vote_on(key, &declaration, verdict);
-    let permit = |key| guard.try_sign_permit(key, &request, None);
+    let vote = |key: &dyn SigningKey, verdict| guard.sign_vote_on(key, &declaration, verdict);
+    let permit = |key: &dyn SigningKey| guard.sign_permit(key, &request, None);
 
-    assert!(matches!(vote(&refusing, Verdict::Approve), Ok(Err(_))));
-    assert!(matches!(permit(&refusing), Ok(Err(_))));
-    assert!(matches!(permit(&ana), Ok(Ok(_))));
+    assert!(matches!(vote(&refusing, Verdict::Approve), Err(GuardError::Key(_))));
+    assert!(matches!(permit(&refusing), Err(GuardError::Key(_))));
+    assert!(permit(&ana).is_ok());
     // The verdict was recorded before the key was asked.
     assert!(matches!(vote(&ana, Verdict::Reject), Err(GuardError::SignedOtherwise { .. })));
-    assert!(matches!(vote(&ana, Verdict::Approve), Ok(Ok(_))));
+    assert!(vote(&ana, Verdict::Approve).is_ok());
     assert!(matches!(permit(&ana), Err(GuardError::DeclaredDead { .. })));
 }
 
 /// A fake key that checks, whenever it signs, that this file is locked.
-struct LockCheckingKey(PathBuf);
+struct LockCheckingKey(VerifierKey, PathBuf);
 
-impl ExternalKey for LockCheckingKey {
-    fn sign(&self, _: StatementText<'_>) -> [u8; 64] {
-        let locked = fs::File::open(&self.0).expect("the guard's file").try_lock();
+impl SigningKey for LockCheckingKey {
+    fn vkey(&self) -> &VerifierKey {
+        &self.0
+    }
+
+    fn signature(&self, _: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+        let locked = fs::File::open(&self.1).expect("the guard's file").try_lock();
         assert!(matches!(locked, Err(fs::TryLockError::WouldBlock)), "{locked:?}");
-        [0; 64]
+        Ok([0; 64])
     }
 }
 
@@ -577,9 +580,7 @@ impl ExternalKey for LockCheckingKey {
 fn the_guard_stays_locked_while_a_permit_is_signed() {
     let site = Site::new();
     let ana = note_signer("operator", "ana").vkey().clone();
-    let key = Box::new(LockCheckingKey(site.directory.path().join("ana.pem.guard")));
-    let signer = NoteSigner::external(ana.name().clone(), ana.public().clone(), key);
+    let signer = LockCheckingKey(ana, site.directory.path().join("ana.pem.guard"));
     let request = site.gate("n2", &[]).request_permit().expect("a request");
     assert!(site.guard().sign_permit(&signer, &request, None).is_ok());
-    assert!(matches!(site.guard().try_sign_permit(&signer, &request, None), Ok(Ok(_))));
 }

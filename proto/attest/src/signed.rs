@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::key::{KeyId, KeyType, NoteSigner, SignRefused, VerifierKey};
+use crate::key::{KeyId, KeyType, NoteSigner, SignRefused, SigningKey, StatementText, VerifierKey};
 use crate::mutant;
 use crate::note::{self, KeyRing, Note, NoteError, SignatureLine};
 use crate::text::{Statement, TextError, TextWriter};
@@ -201,6 +201,14 @@ impl<S: Statement> borsh::BorshDeserialize for Signed<S> {
     }
 }
 
+impl<S: Statement> Signed<S> {
+    /// Signs `statement` with a key that may refuse.
+    pub fn by(key: &dyn SigningKey, statement: S) -> Result<Self, SignRefused> {
+        let signature = key.signature(StatementText(&statement.text()))?;
+        Ok(Self::new(statement, vec![SignatureLine::of(key.vkey(), signature)]))
+    }
+}
+
 impl NoteSigner {
     /// Signs a statement's canonical text.
     pub fn sign<S: Statement>(&self, statement: &S) -> SignatureLine {
@@ -211,11 +219,5 @@ impl NoteSigner {
     pub fn signed<S: Statement>(&self, statement: S) -> Signed<S> {
         let line = self.sign(&statement);
         Signed::new(statement, vec![line])
-    }
-
-    /// Like [`Self::signed`], but returns the refusal of an external key.
-    pub fn try_signed<S: Statement>(&self, statement: S) -> Result<Signed<S>, SignRefused> {
-        let line = self.line(self.try_signature(&statement.text())?);
-        Ok(Signed::new(statement, vec![line]))
     }
 }

@@ -194,7 +194,7 @@ impl<'a> Hosts<'a> {
         let sign = |name: &&str| {
             let signer = &self.genesis.signers[*name];
             self.guard(name)
-                .sign_incarnation(signer, self.incarnation.clone())
+                .sign_incarnation(signer, self.incarnation.clone(), &Release::default())
                 .expect("the first")
                 .lines
         };

@@ -68,6 +68,6 @@ fn is_signed(
 ) -> bool {
     operators.into_iter().all(|name| {
         let guard = Guard::beside(&replicas.genesis.agent_folder(name).join("key.pem"));
-        guard.sign_incarnation_after(&replicas.genesis.signers[name], plan.clone(), release).is_ok()
+        guard.sign_incarnation(&replicas.genesis.signers[name], plan.clone(), release).is_ok()
     })
 }

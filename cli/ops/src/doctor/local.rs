@@ -155,7 +155,7 @@ pub(super) fn identity(
             return findings.add(Outcome::Warning, "key", CLIENT, message, fix);
         }
     };
-    let (name, vkey) = (signer.name(), signer.inner().vkey());
+    let (name, vkey) = (signer.name(), signer.vkey());
     match charter.map(|charter| charter.operator(name).is_some_and(|line| line.key == *vkey)) {
         Some(true) => findings.pass("key", CLIENT, format!("the charter lists the key of {name}")),
         Some(false) => {

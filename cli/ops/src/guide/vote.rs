@@ -42,7 +42,7 @@ pub fn signed(
         failure.help("ask its proposer to create a new one with `quorate proposal create`")
     })?;
     let guard = console.guard(signer)?;
-    let answer = guard.try_sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
+    guard.sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
         match signed_before(&error) {
             Some(before) => Failure::local(
                 LocalReason::WouldEquivocate,
@@ -54,8 +54,7 @@ pub fn signed(
             ),
             None => error.into(),
         }
-    })?;
-    Ok(answer?)
+    })
 }
 
 /// Votes on the proposal `id`. With `stays_off`, the operator has attested what it says of hosts.
@@ -80,10 +79,9 @@ async fn cast_after(
     let session = console.session()?;
     let signer = Signer::of(submit.key.as_deref(), &session.context)?;
     let id = resolve(&session, id).await?;
-    let id = successor::to_vote_on(&session, id, signer.inner().vkey(), |it| {
-        console.explain(&it.describe())
-    })
-    .await?;
+    let id =
+        successor::to_vote_on(&session, id, signer.vkey(), |it| console.explain(&it.describe()))
+            .await?;
     let (statement, shown) = fetch(&session, &id).await?;
     if verdict == Verdict::Approve {
         let has_ended = shown.leaf_index.is_some();

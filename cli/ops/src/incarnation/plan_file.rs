@@ -267,7 +267,7 @@ impl Plan {
             return Err(Failure::usage(message).help("sign with an operator's key: --key FILE"));
         }
         let mut operators = self.previous.operator.iter().chain(&self.charter().operator);
-        if operators.any(|line| line.key == *signer.inner().vkey()) {
+        if operators.any(|line| line.key == *signer.vkey()) {
             return Ok(());
         }
         let message = format!("{} is not an operator's key in the kept charter", signer.name());
@@ -287,12 +287,11 @@ impl Plan {
     ) -> Result<(), Failure> {
         self.check_signer(signer)?;
         self.check_number(guard, release)?;
-        let signed =
-            guard.try_sign_incarnation_after(signer.inner(), self.incarnation().clone(), release);
-        let signed = signed.map_err(conflict)??;
+        let signed = guard.sign_incarnation(signer.inner(), self.incarnation().clone(), release);
+        let signed = signed.map_err(conflict)?;
         self.add(&signed, &signer.try_sign(self.charter().clone())?);
         // A key that the settlement replaces only counts for the kept charter.
-        if self.charter().operator.iter().all(|it| it.key != *signer.inner().vkey()) {
+        if self.charter().operator.iter().all(|it| it.key != *signer.vkey()) {
             return Ok(());
         }
         self.abandons.iter_mut().try_for_each(|abandon| abandon.approve(signer, guard))?;

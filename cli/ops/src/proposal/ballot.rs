@@ -121,7 +121,7 @@ impl Ballot {
 
     /// Adds an operator's approval, which `guard` records first. Signing twice changes nothing.
     pub(crate) fn approve(&mut self, signer: &Signer, guard: &Guard) -> Result<(), Failure> {
-        self.add(&guard.try_sign_vote_on(signer.inner(), &self.proposal, Verdict::Approve)??);
+        self.add(&guard.sign_vote_on(signer.inner(), &self.proposal, Verdict::Approve)?);
         Ok(())
     }
 

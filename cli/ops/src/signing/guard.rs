@@ -27,7 +27,7 @@ pub fn of(signer: &Signer) -> Result<(Guard, Vec<String>), Failure> {
         found => found,
     };
     if let Some(directory) = directory {
-        guard = guard.in_directory(&directory, signer.inner().vkey());
+        guard = guard.in_directory(&directory, signer.vkey());
     }
     let warnings = guard.check()?;
     Ok((guard, warnings))
@@ -70,6 +70,7 @@ impl From<GuardError> for Failure {
         let reason = match &error {
             GuardError::SignedOtherwise { .. } => LocalReason::WouldEquivocate,
             GuardError::Damaged { .. } | GuardError::Disk { .. } => LocalReason::FileFailed,
+            GuardError::Key(refused) => return refused.clone().into(),
             GuardError::DeclaredDead { proposal, .. } => {
                 let failure = Failure::local(LocalReason::WouldEquivocate, chain(&error));
                 return failure.with("proposal", proposal).help(

@@ -2,11 +2,10 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
-use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_attest::key::{ExternalKey, SignRefused, StatementText, VerifierKey};
+use quorate_attest::key::{SignRefused, SigningKey, StatementText, VerifierKey};
 
 use crate::failure::{Failure, LocalReason};
 use crate::files::ssh_key;
@@ -55,36 +54,6 @@ impl AgentKey {
         ))
     }
 
-    /// Returns the agent's signature, after verifying it.
-    fn signature(&self, text: &[u8]) -> Result<[u8; 64], SignRefused> {
-        let (blob, no_flags) = (ssh_key::blob(self.key.public()), [0; 4]);
-        let request = [&[SIGN_REQUEST][..], &framed(&blob), &framed(text), &no_flags].concat();
-        if request.len() > MESSAGE_BYTES_MAX {
-            let why = format!(
-                "the statement has {} bytes, and the agent takes at most {MESSAGE_BYTES_MAX}",
-                text.len()
-            );
-            return Err(failed(&self.key, &why, "have operators with key files sign it"));
-        }
-        let answer = self.call(&request)?;
-        if answer.first() != Some(&SIGN_RESPONSE) {
-            return Err(failed(
-                &self.key,
-                "the agent refused",
-                "run the command again and confirm the agent's prompt; `ssh-add -l` lists its keys",
-            ));
-        }
-        // The signature's 64 bytes end the answer (RFC 8709, section 6).
-        let signature = answer.last_chunk().filter(|it| self.key.public().has_signed(text, it));
-        signature.copied().ok_or_else(|| {
-            failed(
-                &self.key,
-                "the agent's signature does not verify",
-                "use an agent that makes plain Ed25519 signatures, such as OpenSSH's",
-            )
-        })
-    }
-
     fn call(&self, request: &[u8]) -> Result<Vec<u8>, SignRefused> {
         self.exchange(request).map_err(|error| {
             failed(
@@ -112,15 +81,40 @@ impl AgentKey {
     }
 }
 
-impl ExternalKey for AgentKey {
-    /// Unwinds with the [`Failure`] if the agent does not sign. See [`super::catch_refusal`].
-    fn sign(&self, text: StatementText<'_>) -> [u8; 64] {
-        self.try_sign(text)
-            .unwrap_or_else(|refused| resume_unwind(Box::new(Failure::from(refused))))
+impl SigningKey for AgentKey {
+    fn vkey(&self) -> &VerifierKey {
+        &self.key
     }
 
-    fn try_sign(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
-        self.signature(text.as_bytes())
+    /// Returns the agent's signature, after verifying it.
+    fn signature(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+        let text = text.as_bytes();
+        let (blob, no_flags) = (ssh_key::blob(self.key.public()), [0; 4]);
+        let request = [&[SIGN_REQUEST][..], &framed(&blob), &framed(text), &no_flags].concat();
+        if request.len() > MESSAGE_BYTES_MAX {
+            let why = format!(
+                "the statement has {} bytes, and the agent takes at most {MESSAGE_BYTES_MAX}",
+                text.len()
+            );
+            return Err(failed(&self.key, &why, "have operators with key files sign it"));
+        }
+        let answer = self.call(&request)?;
+        if answer.first() != Some(&SIGN_RESPONSE) {
+            return Err(failed(
+                &self.key,
+                "the agent refused",
+                "run the command again and confirm the agent's prompt; `ssh-add -l` lists its keys",
+            ));
+        }
+        // The signature's 64 bytes end the answer (RFC 8709, section 6).
+        let signature = answer.last_chunk().filter(|it| self.key.public().has_signed(text, it));
+        signature.copied().ok_or_else(|| {
+            failed(
+                &self.key,
+                "the agent's signature does not verify",
+                "use an agent that makes plain Ed25519 signatures, such as OpenSSH's",
+            )
+        })
     }
 }
 
@@ -144,30 +138,20 @@ impl From<SignRefused> for Failure {
 mod tests {
     use quorate_attest::host_permit::HostPermit;
     use quorate_attest::id::Nonce;
-    use quorate_attest::key::NoteSigner;
     use quorate_world::{World, note_signer};
 
     use super::*;
-    use crate::signing::{Signer, catch_refusal};
+    use crate::signing::Signer;
 
     #[test]
-    #[allow(deprecated, reason = "the released method must keep unwinding")]
-    fn a_refusal_is_returned_and_only_the_released_methods_unwind() {
+    fn an_agent_that_does_not_answer_fails_the_signature() {
         let folder = tempfile::tempdir().unwrap();
-        let vkey = note_signer("operator", "ana").vkey().clone();
-        let key = Box::new(AgentKey { socket: folder.path().join("missing"), key: vkey.clone() });
-        let signer = NoteSigner::external(vkey.name().clone(), vkey.public().clone(), key);
-        let signer = Signer { signer, path: folder.path().join("key.pem"), is_in_agent: true };
-        let origin = World::new().origin();
-        let permit = || HostPermit::new(origin.clone(), Nonce::from_bytes([1; 16]), false);
-        for signed in [
-            signer.try_sign(permit()),
-            catch_refusal(|| Ok(signer.sign(permit()))),
-            catch_refusal(|| Ok(signer.inner().signed(permit()))),
-        ] {
-            let failure = signed.unwrap_err();
-            assert_eq!(failure.reason, "SSH_AGENT_FAILED");
-            assert_eq!(failure.help.as_deref(), Some("check SSH_AUTH_SOCK with `ssh-add -l`"));
-        }
+        let key = note_signer("operator", "ana").vkey().clone();
+        let key = Box::new(AgentKey { socket: folder.path().join("missing"), key });
+        let signer = Signer { key, path: folder.path().join("key.pem"), is_in_agent: true };
+        let permit = HostPermit::new(World::new().origin(), Nonce::from_bytes([1; 16]), false);
+        let failure = signer.try_sign(permit).unwrap_err();
+        assert_eq!(failure.reason, "SSH_AGENT_FAILED");
+        assert_eq!(failure.help.as_deref(), Some("check SSH_AUTH_SOCK with `ssh-add -l`"));
     }
 }

@@ -253,7 +253,7 @@ impl Monitor {
         let (quorum, tell, id) = (Arc::clone(&self.quorum), tell.clone(), proposal.id());
         beside(async move {
             let signed =
-                quorate_platform::blocking::run(move || guard.sign_vote(&signer, vote)).await;
+                quorate_platform::blocking::run(move || guard.sign_vote(&*signer, vote)).await;
             let done = match signed {
                 Ok(Ok(signed)) => {
                     let _stopped = tell.send(CallResult::Recorded(id, Ok(()))).await;

@@ -12,7 +12,7 @@ mod verifier;
 
 pub use public::PublicKey;
 pub use secret::SecretKey;
-pub use signer::{CosignSigner, ExternalKey, LogSigner, NoteSigner, SignRefused, StatementText};
+pub use signer::{CosignSigner, LogSigner, NoteSigner, SignRefused, SigningKey, StatementText};
 pub use verifier::{KeyId, VerifierKey};
 
 use thiserror::Error;

@@ -1,16 +1,14 @@
 //! Signers, one per purpose. Each signs only typed statements.
 
-use std::panic::{RefUnwindSafe, UnwindSafe};
-
 use thiserror::Error;
 
-use super::{KeyType, PublicKey, SecretKey, VerifierKey};
+use super::{KeyType, SecretKey, VerifierKey};
 use crate::id::{KeyName, Origin};
 
-/// The canonical text of a typed statement. Only a [`NoteSigner`] creates one, so
-/// an [`ExternalKey`] cannot be asked to sign arbitrary bytes.
+/// The canonical text of a typed statement. Only this crate creates one, so a [`SigningKey`]
+/// cannot be asked to sign arbitrary bytes.
 #[derive(Debug, Clone, Copy)]
-pub struct StatementText<'a>(&'a str);
+pub struct StatementText<'a>(pub(crate) &'a str);
 
 impl StatementText<'_> {
     /// Returns the bytes to sign.
@@ -20,7 +18,7 @@ impl StatementText<'_> {
     }
 }
 
-/// The reason why an [`ExternalKey`] gave no signature.
+/// The reason why a [`SigningKey`] gave no signature.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{message}")]
 pub struct SignRefused {
@@ -37,30 +35,28 @@ impl SignRefused {
     }
 }
 
-/// An Ed25519 private key that another program holds, such as `ssh-agent`.
-pub trait ExternalKey: Send + Sync + UnwindSafe + RefUnwindSafe {
-    /// Returns the signature over `text`. An implementation that cannot get a valid signature must
-    /// not return; it unwinds instead.
-    fn sign(&self, text: StatementText<'_>) -> [u8; 64];
+/// A key that signs statements. One that another program holds, such as `ssh-agent`, may refuse.
+pub trait SigningKey: Send + Sync {
+    /// Returns the key that verifies its signatures.
+    fn vkey(&self) -> &VerifierKey;
 
-    /// Like [`Self::sign`], but a key that can refuse returns its refusal.
-    fn try_sign(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
-        Ok(self.sign(text))
-    }
+    /// Returns the Ed25519 signature over `text`.
+    fn signature(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused>;
 }
 
-/// A signer of statements for a validator or agent (type 0x01).
+/// A signer of statements for a validator or agent (type 0x01), with its key in this process.
 pub struct NoteSigner {
     vkey: VerifierKey,
-    key: Box<dyn ExternalKey>,
+    pub(crate) secret: SecretKey,
 }
 
-/// A key in this process. It is private, so that a [`SecretKey`] signs only through a signer.
-struct LocalKey(SecretKey);
+impl SigningKey for NoteSigner {
+    fn vkey(&self) -> &VerifierKey {
+        &self.vkey
+    }
 
-impl ExternalKey for LocalKey {
-    fn sign(&self, text: StatementText<'_>) -> [u8; 64] {
-        self.0.sign_bytes(text.as_bytes())
+    fn signature(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+        Ok(self.secret.sign_bytes(text.as_bytes()))
     }
 }
 
@@ -68,23 +64,7 @@ impl NoteSigner {
     /// Creates a signer with this key name.
     #[must_use]
     pub fn new(name: KeyName, secret: SecretKey) -> Self {
-        Self::external(name, secret.public(), Box::new(LocalKey(secret)))
-    }
-
-    /// Creates a signer whose private key, the other half of `public`, is held elsewhere.
-    #[must_use]
-    pub fn external(name: KeyName, public: PublicKey, key: Box<dyn ExternalKey>) -> Self {
-        Self { vkey: VerifierKey::new(name, KeyType::Note, public), key }
-    }
-
-    /// Returns the signature over the text of a statement.
-    pub(crate) fn signature(&self, text: &str) -> [u8; 64] {
-        self.key.sign(StatementText(text))
-    }
-
-    /// Returns the signature over the text of a statement, or the key's refusal.
-    pub(crate) fn try_signature(&self, text: &str) -> Result<[u8; 64], SignRefused> {
-        self.key.try_sign(StatementText(text))
+        Self { vkey: VerifierKey::new(name, KeyType::Note, secret.public()), secret }
     }
 
     /// Returns the key that verifies its lines.

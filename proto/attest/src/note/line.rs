@@ -83,15 +83,13 @@ impl FromStr for SignatureLine {
 impl NoteSigner {
     /// Signs the text of a statement, which the caller formatted itself.
     pub(crate) fn sign_text(&self, text: &str) -> SignatureLine {
-        self.line(self.signature(text))
+        SignatureLine::of(self.vkey(), self.secret.sign_bytes(text.as_bytes()))
     }
+}
 
-    /// Returns the line for a signature by this key.
-    pub(crate) fn line(&self, signature: [u8; 64]) -> SignatureLine {
-        SignatureLine {
-            name: self.vkey().name().as_str().to_owned(),
-            key_id: self.vkey().id(),
-            payload: signature.to_vec(),
-        }
+impl SignatureLine {
+    /// Returns the line for a signature by `key`.
+    pub(crate) fn of(key: &VerifierKey, signature: [u8; 64]) -> Self {
+        Self { name: key.name().as_str().to_owned(), key_id: key.id(), payload: signature.to_vec() }
     }
 }

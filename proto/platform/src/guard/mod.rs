@@ -7,8 +7,7 @@
 //!
 //! A guard has a file beside the key, a file in a data directory, or both. Every file is read, and
 //! every writable one receives the records that it lacks. Nothing is ever removed, so an interrupted
-//! copy loses nothing, a read-only file still counts, and an older program that knows only the file
-//! beside the key finds every record there if that file can be written.
+//! copy loses nothing, and a read-only file still counts.
 //!
 //! An operator's guard also keeps the text of every declaration that the key approved, and refuses
 //! an emergency permit for a member that one of them lists (*dead-stays-dead*).
@@ -26,7 +25,7 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
 use quorate_attest::incarnation::{Release, Suspension};
-use quorate_attest::key::{NoteSigner, SignRefused, VerifierKey};
+use quorate_attest::key::{SignRefused, SigningKey, VerifierKey};
 use quorate_attest::mutant;
 use quorate_attest::number::Incarnation;
 use quorate_attest::offline_start::StartRequest;
@@ -79,10 +78,10 @@ pub enum GuardError {
         /// The declaration.
         proposal: ProposalId,
     },
+    /// The guard has allowed the statement and recorded it, but the key has refused.
+    #[error(transparent)]
+    Key(#[from] SignRefused),
 }
-
-/// The key's answer to a statement that the guard has allowed.
-type KeyAnswer<S> = Result<Signed<S>, SignRefused>;
 
 /// The guard of one key.
 #[derive(Debug, Clone)]
@@ -137,55 +136,34 @@ impl Guard {
     ///
     /// # Errors
     /// [`GuardError`]; nothing was signed.
-    pub fn sign_vote(&self, signer: &NoteSigner, vote: Vote) -> Result<Signed<Vote>, GuardError> {
-        self.record_vote(&vote)?;
-        Ok(signer.signed(vote))
-    }
-
-    fn record_vote(&self, vote: &Vote) -> Result<(), GuardError> {
+    pub fn sign_vote(
+        &self,
+        signer: &dyn SigningKey,
+        vote: Vote,
+    ) -> Result<Signed<Vote>, GuardError> {
         let question = format!("vote {} {} {}", vote.origin, vote.epoch, vote.proposal);
-        self.permit(&question, &vote.text())
+        self.permit(&question, &vote.text())?;
+        Ok(Signed::by(signer, vote)?)
     }
 
-    /// Signs an operator's vote on `proposal`. An approved declaration is recorded first, for
+    /// Signs an operator's vote on `proposal`. An approved declaration is recorded too, for
     /// [`Self::sign_permit`].
     ///
     /// # Errors
     /// [`GuardError`]; nothing was released.
     pub fn sign_vote_on(
         &self,
-        signer: &NoteSigner,
+        signer: &dyn SigningKey,
         proposal: &Proposal,
         verdict: Verdict,
     ) -> Result<Signed<Vote>, GuardError> {
         let vote = self.sign_vote(signer, Vote::on(proposal, verdict))?;
-        self.record_declaration(proposal, verdict)?;
-        Ok(vote)
-    }
-
-    /// Like [`Self::sign_vote_on`], for a key that can refuse. The inner error is the key's.
-    pub fn try_sign_vote_on(
-        &self,
-        signer: &NoteSigner,
-        proposal: &Proposal,
-        verdict: Verdict,
-    ) -> Result<KeyAnswer<Vote>, GuardError> {
-        let vote = Vote::on(proposal, verdict);
-        self.record_vote(&vote)?;
-        let answer = signer.try_signed(vote);
-        // A declaration that the key never approved must not block its permits.
-        if answer.is_ok() {
-            self.record_declaration(proposal, verdict)?;
-        }
-        Ok(answer)
-    }
-
-    fn record_declaration(&self, proposal: &Proposal, verdict: Verdict) -> Result<(), GuardError> {
+        // Only now: a declaration that the key has refused must not block its permits.
         if verdict == Verdict::Approve && Declaration::declares(proposal) {
             let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
             self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
         }
-        Ok(())
+        Ok(vote)
     }
 
     /// Signs an emergency permit, unless this key approved a declaration that lists the member and
@@ -200,31 +178,11 @@ impl Guard {
     /// [`GuardError`]; nothing was signed.
     pub fn sign_permit(
         &self,
-        signer: &NoteSigner,
+        signer: &dyn SigningKey,
         request: &StartRequest,
         other_log: Option<&History>,
     ) -> Result<Signed<Override>, GuardError> {
-        let _locked = self.check_permit(request, other_log)?;
-        Ok(signer.signed(request.permit()))
-    }
-
-    /// Like [`Self::sign_permit`], for a key that can refuse. The inner error is the key's.
-    pub fn try_sign_permit(
-        &self,
-        signer: &NoteSigner,
-        request: &StartRequest,
-        other_log: Option<&History>,
-    ) -> Result<KeyAnswer<Override>, GuardError> {
-        let _locked = self.check_permit(request, other_log)?;
-        Ok(signer.try_signed(request.permit()))
-    }
-
-    /// Returns the locked files. Keep them until the permit is signed, so that no approval comes between.
-    fn check_permit(
-        &self,
-        request: &StartRequest,
-        other_log: Option<&History>,
-    ) -> Result<Vec<GuardFile>, GuardError> {
+        // The files stay locked until the permit is signed, so that no approval comes between.
         let files = self.locked()?;
         let entries = files.iter().flat_map(|one| one.entries.iter().map(move |it| (one, it)));
         for (one, (line, entry)) in entries {
@@ -243,60 +201,30 @@ impl Guard {
                 return Err(GuardError::DeclaredDead { member, proposal: proposal.id() });
             }
         }
-        Ok(files)
+        Ok(Signed::by(signer, request.permit())?)
     }
 
-    /// Signs an incarnation, unless another successor of the old origin was signed (*sign-once*).
+    /// Signs an incarnation, unless another successor of the old origin was signed that `release` does
+    /// not cover (*sign-once*).
     ///
     /// # Errors
     /// [`GuardError`]; nothing was signed.
     pub fn sign_incarnation(
         &self,
-        signer: &NoteSigner,
-        incarnation: IncarnationStatement,
-    ) -> Result<Signed<IncarnationStatement>, GuardError> {
-        self.sign_incarnation_after(signer, incarnation, &Release::default())
-    }
-
-    /// Like [`Self::sign_incarnation`], but the successor signed last may be one that `release` covers.
-    ///
-    /// # Errors
-    /// [`GuardError`]; nothing was signed.
-    pub fn sign_incarnation_after(
-        &self,
-        signer: &NoteSigner,
+        signer: &dyn SigningKey,
         incarnation: IncarnationStatement,
         release: &Release,
     ) -> Result<Signed<IncarnationStatement>, GuardError> {
-        self.record_incarnation(&incarnation, release)?;
-        Ok(signer.signed(incarnation))
-    }
-
-    /// Like [`Self::sign_incarnation_after`], for a key that can refuse. The inner error is the key's.
-    pub fn try_sign_incarnation_after(
-        &self,
-        signer: &NoteSigner,
-        incarnation: IncarnationStatement,
-        release: &Release,
-    ) -> Result<KeyAnswer<IncarnationStatement>, GuardError> {
-        self.record_incarnation(&incarnation, release)?;
-        Ok(signer.try_signed(incarnation))
-    }
-
-    fn record_incarnation(
-        &self,
-        incarnation: &IncarnationStatement,
-        release: &Release,
-    ) -> Result<(), GuardError> {
         let is_released = |last| release.covers(last) || mutant::is("guard-signs-two-incarnations");
         let signed = self.incarnations()?;
         let attempt = match signed.iter().find(|(_, it)| it.old_origin == incarnation.old_origin) {
-            Some((attempt, last)) if last != incarnation && is_released(last) => attempt + 1,
+            Some((attempt, last)) if *last != incarnation && is_released(last) => attempt + 1,
             // Under the last question, `permit` refuses any other text.
             Some((attempt, _)) => *attempt,
             None => 1,
         };
-        self.permit(&question_of_origin(&incarnation.old_origin, attempt), &incarnation.text())
+        self.permit(&question_of_origin(&incarnation.old_origin, attempt), &incarnation.text())?;
+        Ok(Signed::by(signer, incarnation)?)
     }
 
     /// Checks that this key signed no incarnation that replaces `origin` and may be running.
@@ -536,7 +464,7 @@ fn question_of_origin(old: &Origin, attempt: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::key::SecretKey;
+    use quorate_attest::key::{NoteSigner, SecretKey};
     use quorate_attest::log_time::LogTime;
     use quorate_attest::number::Epoch;
     use zeroize::Zeroizing;
