@@ -1,11 +1,10 @@
 //! The next step of `quorate declare-dead`, derived from the deployment's state alone.
 //!
-//! [`Quorum::ask`] tells whether the coordinators can decide. If so, [`Due::read`] turns the
-//! [advice](crate::advice) into the next acts; otherwise [`crate::incarnation`] comes first.
+//! [`Quorum::ask`] tells whether the coordinators can decide. If so, the planner's agenda
+//! has the next acts; otherwise [`crate::incarnation`] comes first.
 
 mod amendment;
 mod quorum;
 
 pub use self::amendment::changes_only_hosts;
 pub use self::quorum::Quorum;
-pub use crate::advice::compat::{Choice, Due};

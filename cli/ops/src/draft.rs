@@ -160,20 +160,14 @@ pub fn check_answers(draft: &Draft, playbook: &Playbook, open: &Proposal) -> Res
     Err(Failure::known(ErrorCode::ExpectationFailed, why).with("field", "proposal").help(show))
 }
 
-/// Returns the options `--survivor`, `--dead` and `--fenced` that `status` recommends.
+/// Returns the declaration that `status` recommends.
 ///
 /// # Errors
 /// The cluster has its quorum, or something must be done first; the help names it.
-pub async fn declaration(draft: &Draft, session: &Session) -> Result<Vec<String>, Failure> {
-    let options = Box::pin(planned_declaration(draft, session)).await?.options();
-    Ok(options.iter().map(|(flag, value)| format!("{flag}={value}")).collect())
-}
-
-/// Like [`declaration`], but returns the planner's own value.
-pub async fn planned_declaration(draft: &Draft, session: &Session) -> Result<Declare, Failure> {
+pub async fn declaration(draft: &Draft, session: &Session) -> Result<Declare, Failure> {
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
     let status = session.client.get_status(request).await?;
-    let listed = session.client.cluster_readings().await.unwrap_or_default();
+    let listed = session.client.cluster_readings().await?;
     let mut summary = "Its agents see no lost quorum".to_owned();
     if let Some(cluster) = status.clusters.iter().find(|cluster| cluster.name == draft.cluster)
         && let state = Box::pin(read::shown_state(session, &status, cluster, &listed)).await?

@@ -97,7 +97,10 @@ local_reasons! {
     LabFailed = "LAB_FAILED", Error,
         "`system test` cannot create its throw-away hosts, or run a command on them";
     NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous action was not confirmed";
-    NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
+    NotKnownYet = "NOT_KNOWN_YET", Precondition,
+        "the coordinator is still reading its log, or did not answer; repeat the command";
+    NotServed = "NOT_SERVED", Error,
+        "the address is not a coordinator's client port, or that coordinator runs an older release";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
     RecoveryRefused = "RECOVERY_REFUSED", Precondition,
         "this host or this plan does not allow that step of `recover`; the message says why";

@@ -52,9 +52,7 @@ where
             }
             Ok((id, Err(error))) => {
                 let failure = Failure::from(error);
-                let is_silent = failure.kind == FailureKind::NoQuorum
-                    || failure.reason == LocalReason::NotServed.word();
-                refusals.extend((!is_silent).then_some((id, failure)));
+                refusals.extend((failure.kind != FailureKind::NoQuorum).then_some((id, failure)));
             }
             Err(_) => {}
         }

@@ -152,7 +152,7 @@ async fn propose_step(
     let cluster = draft::cluster_of(found)?;
     let mut intent = Intent::new(step.kind, found.target.clone(), &cluster, &reason);
     if step.kind == Kind::DeclareDead {
-        intent.declare(&Box::pin(draft::planned_declaration(found, session)).await?, false);
+        intent.declare(&Box::pin(draft::declaration(found, session)).await?, false);
     }
     intent.params = args.proposing.params;
     let mut submit = args.submit.signed_by(args.proposing.key);

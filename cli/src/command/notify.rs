@@ -146,7 +146,7 @@ async fn list(args: &ListArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-/// Prints the notifications about a decision below its page. Older coordinators have none.
+/// Prints the notifications about a decision below its page.
 pub(super) async fn show_deliveries(decision: &Decision, session: &Session, env: &Env) {
     if env.printer.format() != Format::Table {
         return;

@@ -221,28 +221,6 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
     let id = resolve(session, typed).await?;
     let statement = successor::newest(session, id, |it| env.printer.explain(it.describe())).await?;
     let charter = session.charter().await?;
-    if !charter.is_v2() {
-        let (_, shown) = fetch(session, &statement.id().to_string()).await?;
-        let refused = |why: &str, otherwise: &str| {
-            let failure = Failure::known(
-                ErrorCode::RuleRefused,
-                format!("{why} under a charter of version 1"),
-            );
-            let amend =
-                "amend the charter to `rule * version 2`, beginning with `quorate charter next`";
-            failure.with("rule", rule).help(format!("{otherwise}; or {amend}"))
-        };
-        if rule.as_str() == "budget" {
-            return Err(refused(
-                "a budget cannot be overridden",
-                "wait until `quorate budget show` shows an available unit",
-            ));
-        }
-        if !(shown.approve_note.is_empty() && shown.reject_note.is_empty()) {
-            let again = "open the proposal again, and sign the override before the first vote";
-            return Err(refused("the proposal has votes, and an override must come first", again));
-        }
-    }
     Ok(Override {
         origin: statement.origin.clone(),
         epoch: statement.epoch,

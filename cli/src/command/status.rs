@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::advice::{
-    Condition, Recovery, examine, in_context, restrictions_by, ungated_hosts,
-};
+use quorate_ops::advice::{Condition, Recovery, examine, in_context, restrictions, ungated_hosts};
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
-use quorate_proto::client::{CallError, Route};
+use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
     ClusterReading, GetStatusRequest, GetStatusResponse, ListClusterReadingsRequest, ServiceState,
 };
@@ -142,7 +140,7 @@ async fn note_watched(session: &Session, env: &Env) {
     }
 }
 
-/// Returns the exit code of the worst verdict. A released coordinator gives none.
+/// Returns the exit code of the worst verdict.
 fn worst(readings: &[ClusterReading]) -> Exit {
     let exit = |read: &ClusterReading| match read.verdict.as_ref().map(|it| it.state()) {
         Some(ServiceState::Serving) => Exit::Ok,
@@ -270,12 +268,9 @@ fn is_skewed(one: &str, other: &str) -> bool {
 async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
     let context = env.global.connection.context.as_deref();
     let readings = readings(session, env).await;
-    let restrictions = restrictions_by(session, &status, &readings, context).await;
+    let restrictions = restrictions(&readings, context);
     let restrictions = restrictions.unwrap_or_else(|failure| {
-        env.printer.say(format!(
-            "warning: halts and isolations are not shown: {}; run `quorate status` again",
-            failure.message
-        ));
+        env.printer.say(format!("warning: {}; run `quorate status` again", failure.message));
         Vec::new()
     });
     let unsettled = settle::open(session, &status).await.unwrap_or_else(|failure| {
@@ -305,11 +300,9 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
 
 async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {
     session.client.cluster_readings().await.unwrap_or_else(|error| {
-        if !matches!(error, CallError::NotServed { .. }) {
-            env.printer.say(format!(
-                "warning: verdicts and readings are not shown: {error}; run `quorate status` again"
-            ));
-        }
+        env.printer.say(format!(
+            "warning: verdicts and readings are not shown: {error}; run `quorate status` again"
+        ));
         Vec::new()
     })
 }

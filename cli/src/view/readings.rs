@@ -14,9 +14,7 @@ pub(super) const HEADER: [&str; 4] = ["role", "position", "lag", "age"];
 
 pub(super) fn cells(reading: &MemberReading) -> [String; 4] {
     let number = |value: Option<u64>| value.map_or("unknown".to_owned(), |it| it.to_string());
-    // A coordinator of an older version gives only the time.
-    let by_own_clock = || Some(now_ms().saturating_sub(ms(reading.measured.as_ref())?));
-    let age = span_ms(reading.age.as_ref()).or_else(by_own_clock);
+    let age = span_ms(reading.age.as_ref());
     let age = age.map_or("-".to_owned(), |ms| if ms < 1_000 { "0s".to_owned() } else { span(ms) });
     [reading.role_text(), number(reading.position), number(reading.lag), age]
 }

@@ -212,7 +212,7 @@ pub(crate) struct StatusPage {
     pub status: GetStatusResponse,
     /// One entry for each cluster that needs an operator.
     pub recovery: Vec<Recovery>,
-    /// One entry for each cluster; none from a coordinator of an older version.
+    /// One entry for each cluster.
     pub readings: Vec<ClusterReading>,
     /// One entry for each member whose agent reports its health.
     pub conditions: Vec<Condition>,

@@ -95,7 +95,7 @@ pub enum CallError {
     },
     #[error(
         "{address} does not serve quorate.v1; this may be a coordinator's peer port; the public one \
-         is the port before it"
+         is the port before it. Or that coordinator runs an older release: upgrade it"
     )]
     NotServed { address: String },
     /// A status without a Quorate reason, from tonic or a proxy.

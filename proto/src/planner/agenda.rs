@@ -9,7 +9,7 @@ use super::reason::Reason;
 use super::service::Service;
 use super::state::ClusterState;
 use super::step::{Declare, Operation, PlannedStep};
-use crate::pb::v1::{AgentState, MemberState, Proposal, ProposalState};
+use crate::pb::v1::{AgentState, Proposal, ProposalState};
 
 /// The proposals to open, vote on or follow for one cluster, while the coordinators have a quorum.
 #[derive(Debug, Default)]
@@ -149,12 +149,8 @@ fn in_order(state: &ClusterState) -> Vec<&Proposal> {
     proposals
 }
 
-/// Counts the members that answer, as the rules do: version 1 goes by the replicated facts.
+/// Counts the members that answer, as the rules do.
 fn answering(state: &ClusterState) -> u32 {
-    let is_v1 = state.answers.charter.as_ref().is_some_and(|charter| !charter.is_v2());
-    let answering = state.select(|member| {
-        !member.is_enforcer
-            && if is_v1 { member.status.state() == MemberState::Up } else { member.is_up() }
-    });
+    let answering = state.select(|member| !member.is_enforcer && member.is_up());
     u32::try_from(answering.len()).unwrap_or(u32::MAX)
 }

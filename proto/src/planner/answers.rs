@@ -40,7 +40,7 @@ pub struct Answers {
     pub readings: ClusterReadings,
     /// The profile of the cluster's adapter.
     pub system: System,
-    /// The coordinator's verdict; an older coordinator gives none.
+    /// The coordinator's verdict, if one has answered.
     pub verdict: Option<ClusterVerdict>,
     /// The newest facts of the cluster's agents.
     pub facts: Vec<Fact>,

@@ -1,13 +1,11 @@
 //! Compares the members' data by their readings, within related histories.
 
-use quorate_attest::reading::damage::Damage;
-use quorate_attest::reading::data::DiskClass;
-use quorate_attest::reading::declared::{beyond, is_foreign};
+use quorate_attest::reading::declared::beyond;
 use quorate_attest::reading::{Reading, Role, Source};
 
 use super::member::Member;
 use super::reason::Caution;
-use super::state::{ClusterState, Strategy};
+use super::state::ClusterState;
 
 /// Returns whether the history of `later` has left that of `earlier`.
 fn has_left(later: &Reading, earlier: &Reading) -> bool {
@@ -53,41 +51,6 @@ impl ClusterState {
         self.beside_each_writer(member, |own, other| {
             !has_left(other, own) && (!own.is_related_to(other) || own.ahead_of(other).known > 0)
         })
-    }
-
-    /// Returns whether the agent of `member` keeps a memory of its data, as older agents do not.
-    pub(super) fn is_remembered(&self, member: &Member) -> bool {
-        self.answers.readings.known_data(&member.id).is_some()
-    }
-
-    /// Finds foreign data behind older agents, whose gates would let it start.
-    pub(super) fn compare_unremembered(&mut self) {
-        // Where a standby simply copies its primary, another history need not be another cluster.
-        if self.strategy() != Some(Strategy::Declaration) {
-            return;
-        }
-        let found = Vec::from_iter(self.members.iter().map(|it| self.seems_foreign(it)));
-        for (member, _) in self.members.iter_mut().zip(found).filter(|(_, is_found)| *is_found) {
-            (member.class, member.damage) = (DiskClass::Foreign, Some(Damage::FOREIGN));
-        }
-    }
-
-    /// Compares a stopped member with those that take writes, or else with all other voters. Lost hosts
-    /// count, as they do in the preflight, which lets such a member survive only by an adoption.
-    fn seems_foreign(&self, member: &Member) -> bool {
-        if self.is_remembered(member) || member.is_up() || !member.has_readable_data() {
-            return false;
-        }
-        let is_apart = |own: &Reading, other: &Reading| is_foreign(own, other, self.id.as_str());
-        let others = self.select(|it| it.is_voter() && it.id != member.id && it.has_data());
-        let agrees = |other: &&Member| {
-            let (own, theirs) = (&member.data, &other.data);
-            theirs.is_related_to(&others[0].data) && is_apart(own, theirs) && is_apart(theirs, own)
-        };
-        member.is_voter()
-            && !others.iter().any(|other| other.is_unrelated())
-            && (self.beside_each_writer(member, is_apart)
-                || others.len() > 1 && others.iter().all(agrees))
     }
 
     /// Returns the writes that a declaration has given up, once the disk of a dead member shows them.

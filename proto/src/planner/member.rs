@@ -50,7 +50,7 @@ pub struct Member {
     pub(super) damage: Option<Damage>,
     /// The history and the highest position at which the member has participated.
     pub(super) mark: Option<Reading>,
-    /// The present health, by the member's own agent. An older agent gives none.
+    /// The present health, by the member's own agent.
     pub health: Option<Health>,
     /// Whether the system's own member list lacks the member, which no decision explains.
     pub(super) is_unlisted: bool,
@@ -79,17 +79,6 @@ pub fn is_idle(status: &MemberStatus, readings: &ClusterReadings) -> bool {
             .member
             .parse()
             .is_ok_and(|id| report(id, status, readings).is_idle(readings.now()))
-}
-
-/// Returns whether a member's idleness counts although no agent reports that it lasts. Agents report
-/// that only from rules version 3 on. Under older rules, any election would look like a stall, so
-/// idleness counts only where there is no election, or a host is missing as well.
-fn counts_unreported_idleness(answers: &Answers) -> bool {
-    let is_lost = |member: &MemberStatus| {
-        !member.tombstoned_by.is_empty() || member.agent_state() != AgentState::Live
-    };
-    answers.charter.as_ref().is_some_and(|charter| !charter.is_v3())
-        && (answers.system.fails_over || answers.status.members.iter().any(is_lost))
 }
 
 impl Member {
@@ -122,8 +111,7 @@ impl Member {
             is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
             is_starting: facts().any(|fact| fact.key == STARTING_FACT),
             host: says(HOST_FACT).and_then(|fact| fact.values.last()?.parse().ok()),
-            stays_idle: is_idle(status, &answers.readings)
-                && (says(IDLE_FACT).is_some() || counts_unreported_idleness(answers)),
+            stays_idle: is_idle(status, &answers.readings) && says(IDLE_FACT).is_some(),
             note: note.cloned(),
             is_fresh: fresh.is_some(),
             data: data.or(mark.as_ref()).cloned().unwrap_or_else(|| Reading::at(status.position)),

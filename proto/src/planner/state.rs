@@ -80,9 +80,8 @@ impl ClusterState {
         let verdict = answers.verdict.clone().unwrap_or_default();
         let mut state =
             Self { id, members, verdict, answers, unguarded: Vec::new(), has_outside_votes: false };
-        state.compare_unremembered();
         state.compare_member_lists();
-        // An older coordinator gives no verdict. One that has just started knows less than the one
+        // The call for the verdict may have failed. A coordinator that has just started knows less than the one
         // that sent the status, and must not hide an outage.
         if state.service() == Service::Unknown {
             let own = ClusterVerdict::of(&state.report().verdict());
@@ -150,10 +149,7 @@ impl ClusterState {
     /// Returns whether the status, the readings and the verdict leave nothing to plan. The other answers
     /// need not be fetched then.
     pub fn is_untroubled(&self) -> bool {
-        // The oldest coordinators report no health at all, which is no sign of trouble.
-        let is_unread = self.answers.verdict.is_some()
-            && !self.answers.system.fails_over
-            && self.cause() == Some(Cause::NoReports);
+        let is_unread = !self.answers.system.fails_over && self.cause() == Some(Cause::NoReports);
         !(self.members.iter().any(Member::is_missing)
             || self.answers.readings.serves() == Some(false)
             || self.has_idle_reading()

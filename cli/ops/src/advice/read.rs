@@ -23,7 +23,7 @@ use quorate_proto::pb::v1::{
 };
 use quorate_proto::planner::{Answers, ClusterState, Renderer, Service, System, VerifiedLog};
 
-use super::restriction::restrictions_by;
+use super::restriction::restrictions;
 use crate::audit::export_to;
 use crate::failure::{Failure, FailureKind, chain};
 use crate::session::Session;
@@ -54,13 +54,13 @@ pub async fn state(
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
     let status = session.client.get_status(request).await?;
     let cluster = status.clusters.iter().find(|it| it.name == name.as_str()).ok_or_else(unknown)?;
-    let listed = session.client.cluster_readings().await.unwrap_or_default();
+    let listed = session.client.cluster_readings().await?;
     let mut answers = Box::new(overview(session, &status, cluster, &listed).await?);
     answers.proposals = proposals;
     answers.charter = Some(charter.clone());
     answers.running = Box::pin(running(session, cluster)).await?;
     answers.replaced = Box::pin(replaced(session, charter, cluster)).await?;
-    Box::pin(complete(session, &status, &listed, answers)).await
+    Box::pin(complete(session, &listed, answers)).await
 }
 
 /// Reads the rest of the state of `cluster`, for a caller that shows `status` and the verdicts in
@@ -80,7 +80,7 @@ pub async fn shown_state(
     answers.proposals = undecided(session, &cluster.name, View::Basic).await?;
     // Coordinators without a quorum may not answer, and then decide nothing anyway.
     answers.charter = session.charter().await.ok();
-    Box::pin(complete(session, status, listed, answers)).await
+    Box::pin(complete(session, listed, answers)).await
 }
 
 /// Returns the renderer for the caller of `session`, whose `--context` is `context`.
@@ -156,13 +156,12 @@ async fn overview(
 /// Adds the facts, the declarations and the restrictions.
 async fn complete(
     session: &Session,
-    status: &GetStatusResponse,
     listed: &[ClusterReading],
     mut answers: Box<Answers>,
 ) -> Result<ClusterState, Failure> {
     answers.facts = session.newest_facts(&answers.status.name, "").await?;
     answers.declarations = declarations(session, &answers.status).await?;
-    let restrictions = restrictions_by(session, status, listed, None).await;
+    let restrictions = restrictions(listed, None);
     for restriction in restrictions.iter().flatten().filter(|it| it.cluster == answers.status.name)
     {
         answers.restricted.insert(restriction.target.clone());

@@ -89,7 +89,7 @@ impl Syntax {
             Self::Count => "a whole number".to_owned(),
             Self::Percent => "a percentage from 0% to 100%".to_owned(),
             Self::CountOrPercent => "a whole number, or a percentage up to 100%".to_owned(),
-            Self::CountOrFaults => "a whole number, or f under rules version 3".to_owned(),
+            Self::CountOrFaults => "a whole number, or f".to_owned(),
             Self::Fraction => "a fraction below 1, such as 2/3".to_owned(),
             Self::Label => "a name of lower-case letters, digits and hyphens".to_owned(),
             Self::Domain => "a name of lower-case letters, digits and hyphens, or none".to_owned(),
@@ -130,7 +130,7 @@ const CLUSTER: &[Field] = &[
     ("adapter", Syntax::Label, "adapter that executes irreversible actions"),
     ("gate", Syntax::OneOf(&["closed", "open"]), "gates' behaviour without coordinators"),
 ];
-const HOST: &[Field] = &[("", Syntax::Member, "member on this coordinator's host (version 2)")];
+const HOST: &[Field] = &[("", Syntax::Member, "member on this coordinator's host")];
 const RETIRED: &[Field] = &[(
     "",
     Syntax::OneOf(&[quorate_attest::charter::RETIRED_OFF]),
@@ -142,11 +142,11 @@ const MODE: &[Field] =
 const ROLE: &[Field] = &[(
     "",
     Syntax::OneOf(&[ENFORCER_ROLE]),
-    "enforcer: applies bans, outside the quorum (version 3); unset: part of the quorum",
+    "enforcer: applies bans, outside the quorum; unset: part of the quorum",
 )];
 
 const PARTIES: &[Field] =
-    &[("", Syntax::OneOf(&["on"]), "each failure domain is a party with one vote (version 4)")];
+    &[("", Syntax::OneOf(&["on"]), "each failure domain is a party with one vote")];
 
 /// The rules `PREFIX-ID` about parties and rights, whose settings are called `SUBJECT.ID.FIELD`.
 const PARTY_RULES: &[(&str, &str, &[Field])] = &[
@@ -169,13 +169,9 @@ const RULES: &[(&str, &[Field])] = &[
     ("min-healthy", &[("", Syntax::CountOrPercent, "fewest healthy members")]),
     (
         "ban-cap",
-        &[(
-            "",
-            Syntax::CountOrFaults,
-            "most concurrent bans; f: what the quorum can spare (version 3)",
-        )],
+        &[("", Syntax::CountOrFaults, "most concurrent bans; f: what the quorum can spare")],
     ),
-    ("quorum", &[("", Syntax::OneOf(&["majority", "bft"]), "guarded system's quorum (version 2)")]),
+    ("quorum", &[("", Syntax::OneOf(&["majority", "bft"]), "guarded system's quorum")]),
     (
         "retry-cap",
         &[

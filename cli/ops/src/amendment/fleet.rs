@@ -17,12 +17,11 @@ fn default_for(clusters: usize) -> BudgetLimit {
 
 /// Adapts the global budget of a draft that had `before` clusters to those that it has now.
 ///
-/// A budget that operators have changed stays, and so does any under rules version 1.
+/// A budget that operators have changed stays.
 pub fn scale_global_budget(draft: &mut Charter, before: usize) {
     let (old, new) = (default_for(before), default_for(draft.cluster.len()));
-    let is_v2 = draft.is_v2();
     for line in &mut draft.budget {
-        if is_v2 && line.limited == Limited::Global && line.limit == old {
+        if line.limited == Limited::Global && line.limit == old {
             line.limit = new;
         }
     }

@@ -13,7 +13,7 @@ pub(crate) mod rules;
 mod settings;
 mod watched;
 
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
 
@@ -43,9 +43,7 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
     let epoch =
         epoch.ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
     let mut next = Charter { epoch, previous: Some(charter.id()), ..charter.clone() };
-    if next.is_v3() {
-        next.drop_settlement();
-    }
+    next.drop_settlement();
     next.set_upgrade_without(&[]);
     Ok(next)
 }
@@ -55,14 +53,6 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
 pub fn finish(draft: &Charter) -> Result<Charter, Failure> {
     let threshold = coordinator_threshold(draft.coordinators(), draft.faults.min(u32::MAX / 2));
     validated(&Charter { threshold, ..draft.clone() }.text())
-}
-
-/// Removes the lines about the parties and rights of keys that a draft no longer has. Before rules
-/// version 4, lines with such names mean nothing to Quorate, and stay.
-pub(crate) fn drop_unused_rules(draft: &mut Charter) {
-    if draft.version() >= Version::V4 {
-        draft.drop_unused_party_rules();
-    }
 }
 
 fn validated(text: &str) -> Result<Charter, Failure> {

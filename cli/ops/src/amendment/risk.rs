@@ -81,14 +81,13 @@ pub(super) fn ignored_role(charter: &Charter, line: &RuleLine) -> Option<Risk> {
         return None;
     }
     let name = format!("{cluster}/member.{member}");
-    let version = if charter.is_v3() { "" } else { "version=3 " };
     Some(risk(
         RiskKind::Restricted,
         format!(
             "{member} counts towards the quorum of {cluster}, because an enforcer needs a mute \
-             agent and rules version 3"
+             agent"
         ),
-        format!("set {version}{name}.agent=mute {name}.role=enforcer, or {name}.role=unset"),
+        format!("set {name}.agent=mute {name}.role=enforcer, or {name}.role=unset"),
     ))
 }
 

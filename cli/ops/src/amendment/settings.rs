@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Charter;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
@@ -93,10 +93,6 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
     effective.drop_unused_party_rules();
     for line in new.rule.iter().filter(|line| !old.rule.contains(line)) {
         let (rule, value) = (line.rule.as_str(), line.value.as_str());
-        if (rule == "parties" || rule.starts_with("rights-")) && new.version() < Version::V4 {
-            return Err(Failure::usage(format!("cannot set {rule} before rules version 4"))
-                .help("upgrade every coordinator and agent, then add version=4"));
-        }
         if !effective.rule.contains(line) {
             return Err(Failure::usage(format!(
                 "cannot set {rule}: the charter has no such coordinator, party or operator"
@@ -105,11 +101,6 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
                 "check the name; a party exists with parties=on and operator.NAME.domain=PARTY",
             ));
         }
-        let is_host = rule.starts_with("host-");
-        if (is_host || rule == "quorum") && !new.is_v2() {
-            return Err(Failure::usage(format!("cannot set {rule} under rules version 1"))
-                .help("upgrade every coordinator and agent, then add version=2"));
-        }
         if let Some(risk) = ignored_role(new, line) {
             return Err(Failure::usage(format!(
                 "cannot set {rule}: {}; {}",
@@ -117,7 +108,7 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
             )));
         }
         if let Scope::Cluster(cluster) = &line.scope
-            && is_host
+            && rule.starts_with("host-")
             && !new.members(cluster).any(|line| line.member.as_str() == value)
         {
             return Err(Failure::usage(format!(

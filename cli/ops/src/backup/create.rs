@@ -205,8 +205,6 @@ async fn fetch(
         };
         match answer {
             Ok(bytes) => return Ok(Some(bytes)),
-            // Coordinators of an older version keep no evidence.
-            Err(CallError::NotServed { .. }) => {}
             Err(error)
                 if error.problem().is_some_and(|it| it.code() == ErrorCode::UnknownRecord) => {}
             Err(error) => failed = Some(error),

@@ -194,7 +194,7 @@ fn fit_defaults(charter: &mut Charter, cluster: &ClusterId) -> Result<(), IdErro
     let majority = |members: usize| (members / 2 + 1).to_string();
     let of_all = majority(charter.members(cluster).count());
     let of_quorum = majority(charter.quorum_members(cluster).count());
-    let is_bft = charter.is_v3() && charter.quorum_kind(cluster) == QuorumKind::Bft;
+    let is_bft = charter.quorum_kind(cluster) == QuorumKind::Bft;
     let says = |line: &RuleLine, rule: &str, value: &str| {
         line.rule.as_str() == rule && line.value.as_str() == value
     };

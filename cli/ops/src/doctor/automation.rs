@@ -36,18 +36,11 @@ pub(super) fn check(
 
 /// Reports what the rule `no-reopening` keeps automation from proposing after the next failure.
 fn bars(survey: &Survey, cluster: &str, findings: &mut Findings) {
-    let all = match &survey.bars {
-        Some(Ok(all)) => all.get(cluster).into_iter().flatten(),
-        Some(Err(why)) => {
-            let message = format!("the coordinators did not list the bars: {why}");
-            return findings.add(Outcome::Unknown, "bar", cluster, message, "run this again");
-        }
-        None => {
-            let message = "the coordinators' release lists no bars, so a vetoed, rejected or \
-                           withdrawn proposal may bar automation until `quorate decision ack`";
-            return findings.note("bar", cluster, message.to_owned());
-        }
-    };
+    if let Some(why) = &survey.unlisted {
+        let message = format!("the coordinators did not list the bars: {why}");
+        return findings.add(Outcome::Unknown, "bar", cluster, message, "run this again");
+    }
+    let all = survey.listed.iter().filter(|it| it.cluster == cluster).flat_map(|it| &it.bars);
     let standing: Vec<_> = all.filter(|bar| !bar.has_recovered).collect();
     if standing.is_empty() {
         findings.pass("bar", cluster, "no proposal that was turned down bars the next one");

@@ -147,10 +147,8 @@ fn machines(survey: &Survey, charter: &Charter, spare: usize, findings: &mut Fin
                      recover`, returning hosts could start their members",
                     line.member
                 );
-                let upgrade = if charter.is_v2() { "" } else { " version=2" };
                 let (cluster, member) = (&line.cluster, &line.member);
-                let fix =
-                    format!("run `quorate charter set {cluster}/host-{id}={member}{upgrade}`");
+                let fix = format!("run `quorate charter set {cluster}/host-{id}={member}`");
                 findings.add(Outcome::Warning, "hosts", &format!("coordinator/{id}"), message, fix);
             }
         }

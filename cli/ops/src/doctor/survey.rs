@@ -9,10 +9,10 @@ use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
-    AgentInspection, AgentState, AutomationBar, Budget, ClusterReading, Consistency,
-    GetCharterRequest, GetStatusRequest, GetStatusResponse, HostReport, InspectRequest,
-    InspectSinksResponse, Inspection, ListBudgetsRequest, ListCoordinatorsRequest,
-    ListReadingsRequest, MemberStatus, View,
+    AgentInspection, AgentState, Budget, ClusterReading, Consistency, GetCharterRequest,
+    GetStatusRequest, GetStatusResponse, HostReport, InspectRequest, InspectSinksResponse,
+    Inspection, ListBudgetsRequest, ListCoordinatorsRequest, ListReadingsRequest, MemberStatus,
+    View,
 };
 use quorate_proto::planner::is_idle;
 use quorate_proto::wkt::Timestamp;
@@ -68,11 +68,11 @@ pub(super) struct Survey {
     /// The newest charter that a coordinator has.
     pub(super) charter: Option<Charter>,
     pub(super) budgets: Option<Vec<Budget>>,
-    /// The bars by cluster, or the reason for having none; `None` if the coordinators are too old to list them.
-    pub(super) bars: Option<Result<BTreeMap<String, Vec<AutomationBar>>, String>>,
-    /// One coordinator's account of each cluster, with its verdict. Released coordinators give none.
+    /// The reason why `listed` is empty, if a call has failed.
+    pub(super) unlisted: Option<String>,
+    /// One coordinator's account of each cluster, with its verdict.
     pub(super) listed: Vec<ClusterReading>,
-    /// The readings of the members in service, by cluster. Released coordinators list none.
+    /// The readings of the members in service, by cluster.
     pub(super) readings: BTreeMap<String, ClusterReadings>,
 }
 
@@ -125,13 +125,7 @@ impl Survey {
                 survey.readings = survey.list_readings(&client).await;
             }
             let listed = client.cluster_readings().await;
-            survey.bars = match &listed {
-                Ok(all) => {
-                    Some(Ok(all.iter().map(|it| (it.cluster.clone(), it.bars.clone())).collect()))
-                }
-                Err(CallError::NotServed { .. }) => None,
-                Err(error) => Some(Err(cause(error))),
-            };
+            survey.unlisted = listed.as_ref().err().map(cause);
             survey.listed = listed.unwrap_or_default();
         }
         Self { session: Some(session), ..survey }
@@ -288,9 +282,6 @@ fn cause(error: &CallError) -> String {
     if let CallError::Unreachable { attempts } | CallError::OutcomeUnknown { attempts, .. } = error
     {
         return attempts.to_string();
-    }
-    if matches!(error, CallError::NotServed { .. }) {
-        return "it runs an older release, or the address is not its client port".to_owned();
     }
     error.to_string()
 }

@@ -29,7 +29,7 @@ use super::vote::{approve_own, ask_for_votes, resume};
 use crate::advice::read;
 use crate::failure::{Failure, LocalReason};
 use crate::names::last;
-use crate::proposal::declare::{add_default_method, explain_dead_survivor};
+use crate::proposal::declare::add_default_method;
 use crate::proposal::preflight::{DryRun, limits_loss};
 use crate::proposal::{Draft, executors, former, open_draft, step};
 use crate::session::Session;
@@ -291,8 +291,7 @@ async fn assess(
     let is_limited = limits_loss(charter, &proposal);
     let adopts = proposal.is_planned_restart() && accept_loss == Some(AcceptedLoss::Any);
     if accept_loss.is_some() && !is_limited && !adopts {
-        let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data, \
-                   under a charter of version 2 or later";
+        let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data";
         return Err(Failure::usage(why).help("remove the option"));
     }
     for missing in not_said(&proposal, charter) {
@@ -306,7 +305,7 @@ async fn assess(
             proposal = open_draft(draft.clone(), charter, proposer.clone())?;
             validate(&proposal).await?
         }
-        assessed => assessed.map_err(|why| explain_dead_survivor(why, &proposal, charter))?,
+        assessed => assessed?,
     };
     if !submit.dry_run && !is_limited && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
@@ -318,8 +317,7 @@ async fn assess(
     let dry_run = DryRun::ask(session, charter, &proposal, |text| console.explain(text)).await?;
     if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
         // The text of a second choice must state its loss even if no dry run has measured it.
-        let unmeasured =
-            (charter.is_v3() && Declaration::declares(&proposal)).then_some(Loss::UNKNOWN);
+        let unmeasured = Declaration::declares(&proposal).then_some(Loss::UNKNOWN);
         let loss = dry_run.default_loss(&proposal).or(unmeasured);
         draft.params.extend(loss.map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
     }

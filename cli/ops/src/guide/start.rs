@@ -250,12 +250,6 @@ impl Start<'_> {
             }
             let need = state.start_need(log);
             let StartNeed::Alone(kind) = need else { return self.without_start(state, need).await };
-            if !self.charter.is_v3() {
-                let message = format!("a {kind} start needs rules version 3");
-                let help =
-                    "draft the amendment with `quorate charter next --upgrade`, sign and submit it";
-                return Err(Failure::known(ErrorCode::RuleRefused, message).help(help));
-            }
             let mut plan = Plan::of(&state, log, kind, &choices)?;
             let known = measured.as_ref().filter(|(of, _)| *of == plan.survivor).map(|(_, it)| it);
             let params = self.params(&mut plan, known)?;

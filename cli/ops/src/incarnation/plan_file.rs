@@ -364,8 +364,8 @@ impl Plan {
         let saved = self.declarations.iter().filter_map(|bundle| {
             let (charter, proposal) = (self.charter(), bundle.proposal());
             let are_off = Declaration::hows(proposal).all(|(of, _)| bundle.attests_off(&of));
-            start_wait::avoidable_seconds(charter, &proposal.cluster)
-                .filter(|_| are_off && !charter.may_skip_wait(proposal))
+            (are_off && !charter.may_skip_wait(proposal))
+                .then(|| charter.survivor_wait_seconds(&proposal.cluster))
         });
         saved.max()
     }

@@ -10,7 +10,6 @@ use std::net::IpAddr;
 use quorate_attest::charter::{
     AgentLine, AgentMode, BAN_CAP_FAULTS, Charter, ClusterLine, CoordinatorAddress, Gate,
     HOST_RULE_PREFIX, MemberAddress, MemberLine, OperatorLine, QuorumKind, RETIRED_OFF, RuleLine,
-    Version,
 };
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
@@ -145,7 +144,7 @@ impl Draft {
         let has_same_parties = charter.parties() == old.parties();
         charter.faults = if has_same_parties { charter.faults.min(most) } else { most };
         charter.drop_unlisted_addresses();
-        amendment::drop_unused_rules(&mut charter);
+        charter.drop_unused_party_rules();
         parties::check_operators(&charter)?;
         check_addresses(&charter, standing.coordinators.clone())?;
         Ok(Self { charter: finish(&charter)?, warnings })
@@ -414,8 +413,7 @@ impl Editor<'_> {
             key: self.key(Role::Agent, id, keys)?,
         };
         self.charter.agent.push(line);
-        if let Some(old) = former.filter(|it| self.old.is_v2() && !self.charter.agent.contains(it))
-        {
+        if let Some(old) = former.filter(|it| !self.charter.agent.contains(it)) {
             self.charter.retire_agent(old);
             self.warn_of_former_host(old);
         }
@@ -453,7 +451,7 @@ impl Editor<'_> {
     fn warn_of_former_host(&mut self, old: &AgentLine) {
         let AgentLine { cluster, member, key, .. } = old;
         let is_dead = self.dead.contains(&format!("{cluster}/{member}"));
-        if self.old.version() >= Version::V3 && !is_dead {
+        if !is_dead {
             let off = format!("{cluster}/retired-{}={RETIRED_OFF}", key.id());
             self.warnings.push(format!(
                 "{member} may still run on its former host. Unless it is declared dead or isolated \
@@ -547,7 +545,7 @@ fn invalid(error: impl Display) -> Failure {
 /// Gives a new cluster a `min-healthy` of a majority. A BFT cluster relies on its quorum floor instead,
 /// which weighs voting power, and its `ban-cap` follows f unless the operators have chosen another.
 fn add_floors(charter: &mut Charter, cluster: &ClusterId) -> Result<(), Failure> {
-    let is_bft = charter.is_v3() && charter.quorum_kind(cluster) == QuorumKind::Bft;
+    let is_bft = charter.quorum_kind(cluster) == QuorumKind::Bft;
     // Without a line of its own, it would take over the first cluster's.
     let least = if is_bft { 1 } else { charter.members(cluster).count() / 2 + 1 };
     let mut rules = vec![("min-healthy", least.to_string())];
@@ -566,6 +564,7 @@ fn add_floors(charter: &mut Charter, cluster: &ClusterId) -> Result<(), Failure>
 
 #[cfg(test)]
 mod tests {
+    use quorate_attest::charter::Version;
     use quorate_attest::leaf::Leaf;
 
     use super::*;
@@ -574,21 +573,18 @@ mod tests {
     fn a_new_bft_cluster_caps_bans_at_f_and_leaves_its_floor_to_the_quorum() {
         let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
         let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
-        for (version, adapter, cap, expected) in [
-            (Version::V3, "neo", "1", ["1", "f"]),
-            (Version::V3, "neo", "0", ["1", "0"]),
-            (Version::V3, "etcd", "1", ["3", "1"]),
-            (Version::V2, "neo", "1", ["3", "1"]),
-        ] {
+        for (adapter, cap, expected) in
+            [("neo", "1", ["1", "f"]), ("neo", "0", ["1", "0"]), ("etcd", "1", ["3", "1"])]
+        {
             let mut charter = signed.statement.clone();
             let (rule, value) = ("ban-cap".parse().unwrap(), cap.parse().unwrap());
             charter.rule = vec![RuleLine { scope: Scope::All, rule, value }];
-            charter.set_version(version);
+            charter.set_version(Version::LATEST);
             charter.cluster[0].adapter = adapter.parse().unwrap();
             let cluster = charter.cluster[0].name.clone();
             add_floors(&mut charter, &cluster).unwrap();
             let word = |rule| charter.rule(&cluster, rule).unwrap().as_str();
-            assert_eq!(["min-healthy", "ban-cap"].map(word), expected, "{adapter} {version}");
+            assert_eq!(["min-healthy", "ban-cap"].map(word), expected, "{adapter} {cap}");
         }
     }
 }

@@ -268,15 +268,11 @@ impl Bundle {
         } = request;
         known.reduce(charter, &cluster);
         let all = known.of(charter, &cluster);
-        // The preflight counts the marks under any charter, but an older program may have to sign the plan.
-        if !charter.is_v4() {
-            known.data.clear();
-        }
         let (kept, Weighed { loss, extent, has_fallen }) = loss_of(&all, &survivor, is_left_behind);
         let heights = heights(&all, &survivor, (&kept, loss));
         // Without a reading of the survivor, its preflight may find anything up to an empty disk.
         let most = Loss::between(kept.position.or(Some(0)), heights.iter().map(|it| Some(it.1)));
-        let default = if has_fallen && charter.is_v2() { Loss::UNKNOWN } else { loss.or(most) };
+        let default = if has_fallen { Loss::UNKNOWN } else { loss.or(most) };
         let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(default));
         let is_unrelated = extent == Some(Extent::Unrelated);
         if let AcceptedLoss::UpTo(limit) = accepted
@@ -309,7 +305,7 @@ impl Bundle {
         let extent = extent.filter(|_| !is_typed && (is_unrelated || !heights.is_empty()));
         let heights =
             heights.iter().map(|(member, position)| format!("height {member} {position}"));
-        let accepts = charter.is_v2().then(|| format!("{ACCEPT_LOSS_PARAM} {accepted}"));
+        let accepts = format!("{ACCEPT_LOSS_PARAM} {accepted}");
         let invalid = |error: String| Failure::usage(format!("invalid declaration: {error}"));
         let target = format!("cluster:{cluster}").parse();
         let target = target.map_err(|error| invalid(format!("{error}")))?;
@@ -317,7 +313,7 @@ impl Bundle {
         draft.params = options.params()?;
         draft.params.extend(params);
         draft.params.extend(extent.and_then(|it| it.param(charter, accepted)));
-        for line in heights.chain(accepts) {
+        for line in heights.chain([accepts]) {
             draft.params.push(line.parse::<Param>().map_err(|error| invalid(error.to_string()))?);
         }
         draft.expires = Some(valid_for);
@@ -397,7 +393,7 @@ impl Bundle {
                 declaration.survivor
             )
         });
-        let too_low = (charter.is_v2() && !accepted.covers(loss)).then(|| {
+        let too_low = (!accepted.covers(loss)).then(|| {
             format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
         });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
@@ -444,7 +440,6 @@ impl Bundle {
     /// Replaces the readings by those that the signer has collected.
     pub(crate) fn set_readings(&mut self, mut known: LastKnown, charter: &Charter) {
         known.reduce(charter, &self.proposal().cluster);
-        known.data.retain(|_| charter.is_v4());
         self.known = known;
     }
 

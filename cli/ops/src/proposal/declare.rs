@@ -80,16 +80,6 @@ pub(crate) const UPGRADE: &str = "keep its data: under rules version 3 it can be
     every coordinator and agent, draft the amendment with `quorate charter next --upgrade`, sign and \
     submit it, and declare again";
 
-/// Names the upgrade in the refusal of a declaration whose survivor is tombstoned.
-pub fn explain_dead_survivor(failure: Failure, proposal: &Proposal, charter: &Charter) -> Failure {
-    let is_dead = failure.reason == ErrorCode::DeclaredDead.reason();
-    if is_dead && Declaration::declares(proposal) && !charter.is_v3() {
-        failure.help(UPGRADE)
-    } else {
-        failure
-    }
-}
-
 /// Returns the key of the fact that a bare `stop` or `proof` refers to.
 fn key_of(how: &str) -> Option<&'static str> {
     match how {

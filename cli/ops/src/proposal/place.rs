@@ -30,7 +30,7 @@ pub async fn add_seat(
     let charter = session.charter().await?;
     let cluster = session.cluster(cluster, &charter)?;
     let system = charter.cluster(&cluster).and_then(|it| systems::declaration(it.adapter.as_str()));
-    if !system.is_some_and(|system| system.reseats()) || !charter.is_v2() {
+    if !system.is_some_and(|system| system.reseats()) {
         return Ok(());
     }
     let dead = dead.iter().filter_map(|word| word.split('=').next());
@@ -86,12 +86,6 @@ pub async fn reported(
             .with("name", member)
             .help("quorate agent list"));
     };
-    if !charter.is_v2() {
-        return Err(Failure::usage(
-            "agents report their host and directory only under a charter with `rule * version 2`: \
-             add --host and --directory",
-        ));
-    }
     let end = Instant::now() + PATIENCE;
     loop {
         let facts = session.newest_facts(cluster.as_str(), agent.key.name().as_str()).await?;

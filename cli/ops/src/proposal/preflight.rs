@@ -38,7 +38,7 @@ pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which membe
 /// a binding preflight they do so before they start.
 pub fn limits_loss(charter: &Charter, proposal: &Proposal) -> bool {
     preflight::is_required(charter, proposal)
-        || (charter.is_v2() && matches!(proposal.kind, Kind::Failover | Kind::RepairData))
+        || matches!(proposal.kind, Kind::Failover | Kind::RepairData)
 }
 
 /// The results of a dry run.
@@ -70,7 +70,7 @@ impl DryRun {
         loop {
             let answer = match session.client.run_preflight(Route::Any, request.clone()).await {
                 Ok(answer) => answer,
-                Err(error) if !charter.is_v2() || matches!(error, CallError::Refused(_)) => {
+                Err(error @ CallError::Refused(_)) => {
                     let missing =
                         format!("no preflight: the coordinators cannot run one ({error})");
                     return Ok(Self { missing: vec![missing], ..dry_run });

@@ -2,15 +2,9 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
-use quorate_attest::id::ClusterId;
 use quorate_attest::proposal::Proposal;
 
 use super::former;
-
-/// Returns the seconds that the attestation `stays-off` saves, unless the rules do not know it.
-pub fn avoidable_seconds(charter: &Charter, cluster: &ClusterId) -> Option<u64> {
-    charter.is_v3().then(|| charter.survivor_wait_seconds(cluster))
-}
 
 /// Returns the sentences that every signer of the attestation `stays-off` for `hosts` reads.
 pub fn attest_staying_off(hosts: &[String]) -> Vec<String> {
@@ -51,9 +45,7 @@ pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
     if !charter.may_skip_wait(proposal) {
         let mut others = former::attested(proposal);
         others.retain(|host| !staying.contains(host));
-        let cause = if !charter.is_v3() {
-            "only rules version 3 can rely on a host that is off".to_owned()
-        } else if others.is_empty() {
+        let cause = if others.is_empty() {
             "nothing shows that every former host stays off".to_owned()
         } else {
             format!("nothing shows that these hosts stay off: {}", others.join(", "))
@@ -78,15 +70,14 @@ pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::charter::Version;
     use quorate_attest::id::Digest;
     use quorate_attest::remediation::Kind;
     use quorate_world::{CLUSTER, World};
 
     use super::*;
 
-    fn said(version: Version, hows: [&str; 2]) -> String {
-        let mut world = World::under(version);
+    fn said(hows: [&str; 2]) -> String {
+        let mut world = World::new();
         let digest = Digest::of(b"off").to_string();
         let [n2, n3] = hows.map(|how| how.replace('#', &digest));
         let (n2, n3) = (format!("dead n2 {n2}"), format!("dead n3 {n3}"));
@@ -98,24 +89,13 @@ mod tests {
     #[test]
     fn the_wait_is_explained_by_the_weakest_evidence() {
         let (stays, off) = ("attest:stays-off", "attest:powered-off");
-        for (version, hows, start, cause) in [
-            (Version::LATEST, ["stop:#", "stop:#"], "no wait, because", "signed stop"),
-            (Version::LATEST, ["stop:#", stays], "no wait, because", "stay off: n3"),
-            (
-                Version::LATEST,
-                ["proof:#", stays],
-                "no wait, because",
-                "n3, and these hosts are fenced: n2",
-            ),
-            (
-                Version::LATEST,
-                [stays, off],
-                "waits ",
-                "nothing shows that these hosts stay off: n3",
-            ),
-            (Version::V2, [stays, stays], "waits ", "only rules version 3"),
+        for (hows, start, cause) in [
+            (["stop:#", "stop:#"], "no wait, because", "signed stop"),
+            (["stop:#", stays], "no wait, because", "stay off: n3"),
+            (["proof:#", stays], "no wait, because", "n3, and these hosts are fenced: n2"),
+            ([stays, off], "waits ", "nothing shows that these hosts stay off: n3"),
         ] {
-            let said = said(version, hows);
+            let said = said(hows);
             assert!(said.starts_with(start) && said.contains(cause), "{hows:?}: {said}");
         }
     }

@@ -11,7 +11,6 @@ pub mod members;
 mod survey;
 
 pub use self::listing::{Listed, Listing, Unknown, describe};
-pub(crate) use self::live::isolations;
 pub use self::live::{COMMAND, amendment, open, read};
 pub use self::survey::{Inquiry, Survey, survey};
 

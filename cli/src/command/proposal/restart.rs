@@ -86,7 +86,7 @@ pub(crate) async fn run(args: RestartArgs, env: &Env) -> CommandResult {
         reason: sentence("--reason", &args.reason, &charter)?,
         session,
     };
-    let members = rollout.members(&charter).await?;
+    let members = rollout.members().await?;
     let act = format!("restart {}, one at a time", names(&members));
     let (danger, cluster) = (Danger::Local, rollout.cluster.to_string());
     let question = Question { danger, cluster, act, impact: Vec::new(), answering: None };
@@ -109,18 +109,11 @@ fn names(members: &[MemberId]) -> String {
 
 impl Rollout<'_> {
     /// Returns the members in the order of their restarts. All are checked before the first one stops.
-    async fn members(&self, charter: &Charter) -> Result<Vec<MemberId>, Failure> {
+    async fn members(&self) -> Result<Vec<MemberId>, Failure> {
         let skipped =
             |member: &str, why: &str| self.env.printer.say(format!("skipped: {member} {why}"));
         let named = (!self.args.all).then_some(self.args.members.as_slice());
-        let members = restart::order(&self.session, &self.cluster, named, skipped).await?;
-        if !charter.is_v2() {
-            self.env.printer.say(
-                "under rules version 1 each restart needs a second operator's vote, and waits for \
-                 budgets and cooldowns: give a longer --expires, or run `quorate charter next --upgrade`",
-            );
-        }
-        Ok(members)
+        restart::order(&self.session, &self.cluster, named, skipped).await
     }
 
     /// Opens and approves the restart of one member, and waits for its outcome.
@@ -137,9 +130,6 @@ impl Rollout<'_> {
         };
         let mut response = session.client.open_proposal(request).await?;
         approve_own(&proposal, signer, session, &mut response, *env).await?;
-        if let Some(shown) = response.proposal.as_ref().filter(|_| !charter.is_v2()) {
-            next_votes(shown, &session.context.contexts).iter().for_each(|it| env.printer.say(it));
-        }
         let id = proposal.id().to_string();
         let done = wait_for(session, &id, args.expires.saturating_add(args.outcome_timeout), env);
         let exit = done.await?;

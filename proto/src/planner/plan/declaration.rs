@@ -79,7 +79,7 @@ impl ClusterState {
         let may_stay_off = !attested.is_empty()
             && !reseats
             && !self.members.iter().any(|it| attested.contains(&it.id) && it.has_agent());
-        let charter = self.answers.charter.as_ref().filter(|it| it.is_v3() && may_stay_off);
+        let charter = self.answers.charter.as_ref().filter(|_| may_stay_off);
         let has_two_histories =
             self.unrelated_members(survivor) > 0 || self.members.iter().any(Member::is_unrelated);
         let cautions = [

@@ -31,7 +31,7 @@ impl ClusterState {
 
     /// Returns the member that is the primary, or else the one that a failover has to replace.
     fn primary(&self) -> Option<&Member> {
-        // A member that answers and has no reading, as under an older agent, may be the primary.
+        // A member that answers and has no reading may be the primary.
         let knows_roles = self.replicas().all(|member| !member.is_up() || member.role().is_some());
         let possible = self.replicas().filter(|member| match member.role() {
             Some(Role::Writer) => true,

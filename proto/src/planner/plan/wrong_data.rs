@@ -15,7 +15,7 @@ use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 pub(super) fn remount(member: &Member, starts: bool) -> Option<PlannedStep> {
     let (class, id) = (member.damage?.class, member.id.clone());
     let reason = Reason::WrongDisk { class, starts, is_held: member.is_held };
-    // An older gate would not refuse foreign data, so no command that starts it is printed.
+    // A gate without a mark would not refuse foreign data, so no command that starts it is printed.
     let step = if class == DiskClass::Foreign {
         PlannedStep { cautions: vec![Caution::ForeignData(id)], ..look_again(Some(member), reason) }
     } else if starts {
@@ -36,8 +36,8 @@ impl ClusterState {
         let report = self.report();
         let strays = report.strays();
         let strays = self.select(|member| {
-            // A reading outlasts the process, and an older agent's member is compared only once it is down.
-            let may_run = member.is_up() || !member.is_held && self.is_remembered(member);
+            // A reading outlasts the process.
+            let may_run = member.is_up() || !member.is_held;
             may_run && strays.iter().any(|it| it.name == member.id)
         });
         let hold = |member: &&Member| {

@@ -144,9 +144,6 @@ fn a_wrong_assignment_is_refused_with_its_cause() {
     files.save("calm", &files.good(&format!("{SET} storm=unset")));
     let partial = files.run("charter set --file @calm storm.percent=50");
     assert_has(&manual::transcript(&partial), &["storm is unset, so also set storm.quiet"]);
-    files.copy_released_charter();
-    let ignored = files.run("charter set --file @released.leaf quorum=bft");
-    assert_has(&manual::transcript(&ignored), &["under rules version 1", "version=2"]);
 }
 
 #[test]

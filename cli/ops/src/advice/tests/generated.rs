@@ -54,7 +54,7 @@ struct Cluster {
     hosts: Vec<Host>,
     /// Whether the members refuse writes even with a quorum, as on full disks.
     is_read_only: bool,
-    /// An older coordinator sends neither readings nor a verdict.
+    /// Whether its adapter has a reader.
     has_readings: bool,
     /// The state, in the language of the scripts.
     text: String,
@@ -154,7 +154,7 @@ impl Cluster {
             System::FailsOver => (FAILS_OVER, "verdict not-serving primary-lost"),
             System::Chain => (CHAIN, "verdict not-serving stalled"),
         };
-        let mut clauses = vec![if self.has_readings { "rules 3" } else { "rules 2" }];
+        let mut clauses: Vec<&str> = Vec::new();
         clauses.extend(match rng.u8(..4) {
             _ if !self.has_readings => None,
             0 => None,
@@ -176,7 +176,7 @@ impl Cluster {
             "proposal p restart member:n2",
         ];
         clauses.extend(complications.get(rng.usize(..3 * complications.len())));
-        format!("{hosts}; system {system}; {}", clauses.join("; "))
+        clauses.iter().fold(format!("{hosts}; system {system}"), |text, it| format!("{text}; {it}"))
     }
 
     /// Returns the member whose data the readings expose as foreign: two voters hold the cluster's own.

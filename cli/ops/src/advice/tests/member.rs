@@ -5,11 +5,11 @@
 //! | probes | `up`, `down`, `unreachable`, `unknown`, `dead` (tombstoned), `lost` (unreachable and silent) |
 //! | agent | `live` (the default), `silent`, `unheard` (neither yet) |
 //! | position | a number |
-//! | reading | `read` (only the position), `serves`, `refuses` (writes), `participates`, `out` (neither serves nor participates), `idle` (out, and reported as lasting), `writer`, `follower`, `not-added`, `no-answer`, `stale`, `bare` (an older agent's position) |
+//! | reading | `read` (only the position), `serves`, `refuses` (writes), `participates`, `out` (neither serves nor participates), `idle` (out, and reported as lasting), `writer`, `follower`, `not-added`, `no-answer`, `stale` |
 //! | stopped disk | `disk`, `pending`, `unreadable`, `data-gone` |
 //! | lineage | `history=ID`, `fork=ID@POSITION`, `decided=N`, `joined=N` |
-//! | memory | `mark=ID@POSITION` (flushed), `found=CLASS`, then `strayed` or `cleared`; without these, an older agent |
-//! | health | `is=CONDITION`, then `cause=WORD`, `command=WORD`, `lists=NAME+NAME`; without these, an older agent |
+//! | memory | `mark=ID@POSITION` (flushed), `found=CLASS`, then `strayed` or `cleared`; without these, the agent has no mark yet |
+//! | health | `is=CONDITION`, then `cause=WORD`, `command=WORD`, `lists=NAME+NAME` |
 //! | facts | `held`, `held-anew` (with another digest), `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
 //! | log and charter | `removed`, `enforcer`, `isolated`, `banned`, `replaced` (new key), `moved` (new address), `unstarted` |
 //!
@@ -55,7 +55,6 @@ pub(super) fn add(answers: &mut Answers, id: &MemberId, words: &str) {
             continue;
         }
         if set_memory(&mut known, word).is_some() {
-            answers.readings.insert_data(id, known.clone());
             continue;
         }
         let is_of_reading = set_reading(&mut note, word).is_some();
@@ -63,6 +62,7 @@ pub(super) fn add(answers: &mut Answers, id: &MemberId, words: &str) {
         assert!(is_of_reading || other.is_some(), "unknown word {word} in: {words}");
         is_read |= is_of_reading;
     }
+    answers.readings.insert_data(id, known);
     if status.health() == MemberState::Dead {
         status.tombstoned_by = "1.1".to_owned();
         answers.status.survivor = "n1".to_owned();
@@ -165,7 +165,6 @@ fn set_reading(note: &mut ReadingNote, word: &str) -> Option<()> {
         "fork" => note.reading.forks.push(value.replace('@', " ").parse().ok()?),
         "decided" => note.decided = value.parse().ok()?,
         "joined" => note.joined = value.parse().ok()?,
-        "bare" => note.decided = u64::MAX,
         "stale" => {
             note.observed = note.observed.saturating_sub(Span::from_secs(60));
             note.measured = note.observed;

@@ -1,10 +1,10 @@
-//! Writes what each command concludes from a state. The released views show every part of a plan and an
-//! agenda, so the report goes through them.
+//! Writes what each command concludes from a state: every part of the plan, the agenda and the start.
 
-use quorate_proto::planner::plan;
+use quorate_proto::planner::{
+    Agenda, ClusterState, Declare, Member, Renderer, StartNeed, StopEvidence, VerifiedLog, plan,
+};
 
 use super::scene::Scene;
-use crate::advice::compat::{Choice, Due, Need, Past, Survey};
 use crate::advice::start::{Choices, Part, Plan};
 use crate::advice::{Recovery, Step, Survivor};
 
@@ -13,8 +13,8 @@ pub(super) fn of(scene: &Scene) -> Vec<String> {
     let renderer = scene.renderer(&state);
     let recovery = plan(&state).map(|plan| Recovery::of(&state, &plan, &renderer));
     let mut lines = status(recovery.as_ref());
-    lines.extend(declare_dead(&Due::of(&state, &renderer), recovery.as_ref()));
-    lines.extend(system_start(&Survey::of(state), &Past { log: scene.log() }, &scene.choices));
+    lines.extend(declare_dead(&state, &renderer, recovery.as_ref()));
+    lines.extend(system_start(&state, &scene.log(), &scene.choices));
     lines
 }
 
@@ -54,41 +54,62 @@ fn status(recovery: Option<&Recovery>) -> Vec<String> {
     lines
 }
 
-fn declare_dead(due: &Due, recovery: Option<&Recovery>) -> Vec<String> {
-    let service = if due.serves { "serves" } else { "does not serve" };
+fn declare_dead(
+    state: &ClusterState,
+    renderer: &Renderer,
+    recovery: Option<&Recovery>,
+) -> Vec<String> {
+    let agenda = Agenda::of(state);
+    let service = if agenda.serves { "serves" } else { "does not serve" };
     let parts = [
-        format!("declare-dead: {service}; answering: {}", due.answering),
-        flag(due.is_unsure, "; unsure").to_owned(),
-        flag(due.is_proposed, "; proposed").to_owned(),
-        list("follows", due.proposals.iter().map(|proposal| &proposal.id)),
-        list("dead", &due.dead),
-        list("returned", &due.returned),
-        list("joined", &due.joined),
-        list("lost", &due.lost),
-        list("shows", due.steps.iter().map(outline)),
+        format!("declare-dead: {service}; answering: {}", agenda.answering),
+        flag(agenda.is_unsure, "; unsure").to_owned(),
+        flag(agenda.is_proposed, "; proposed").to_owned(),
+        list("follows", agenda.proposals.iter().map(|proposal| &proposal.id)),
+        list("dead", &agenda.dead),
+        list("returned", &agenda.returned),
+        list("joined", &agenda.joined),
+        list("lost", &agenda.lost),
+        list("shows", agenda.other_steps().map(|step| outline(&Step::of(step, renderer)))),
     ];
     let mut lines = vec![parts.concat()];
-    if recovery.is_none_or(|recovery| recovery.summary != due.summary) {
-        lines.push(format!("  {}", due.summary));
+    let summary = renderer.summary(state, agenda.plan.as_ref());
+    if recovery.is_none_or(|recovery| recovery.summary != summary) {
+        lines.push(format!("  {summary}"));
     }
-    lines.extend(due.choice.iter().flat_map(choice));
+    if let Some((declare, step)) = agenda.declaration() {
+        let mut guided = renderer.clone();
+        guided.is_guided = true;
+        lines.push(declaration(state, declare));
+        lines.extend(guided.why(step).lines().map(|line| format!("    {line}")));
+    }
     lines
 }
 
-fn choice(choice: &Choice) -> Vec<String> {
-    let [plain, stays_off] = [false, true].map(|stays_off| choice.options(stays_off).join(" "));
-    let hosts = list("attested", &choice.attested) + &list("running", &choice.running);
-    let mut lines = vec![format!("  proposes {plain}{hosts}{}", flag(choice.reseats, "; reseats"))];
-    lines.extend((stays_off != plain).then(|| format!("  or {stays_off}")));
-    lines.extend(choice.cautions.iter().map(|line| format!("    {line}")));
-    lines
+fn declaration(state: &ClusterState, declare: &Declare) -> String {
+    let options = declare.options().into_iter().map(|(flag, value)| format!("{flag}={value}"));
+    let attested = declare.stopped_by(StopEvidence::Attested);
+    let running = state.members.iter().filter(|member| {
+        member.has_agent() && (member.id == declare.survivor || attested.contains(&member.id))
+    });
+    let parts = [
+        format!("  proposes {}", Vec::from_iter(options).join(" ")),
+        list("attested", &attested),
+        list("running", running.map(|member| &member.id)),
+        flag(state.answers.system.reseats, "; reseats").to_owned(),
+    ];
+    parts.concat()
 }
 
-fn system_start(survey: &Survey, past: &Past, choices: &Choices) -> Vec<String> {
-    let (answer, mut lines) = match survey.need(past) {
-        Need::Nothing => ("nothing to do".to_owned(), Vec::new()),
-        Need::Members(why, steps) => (why + &list("shows", steps.iter().map(outline)), Vec::new()),
-        Need::Start(kind) => match survey.plan(past, kind, choices) {
+fn system_start(state: &ClusterState, log: &VerifiedLog, choices: &Choices) -> Vec<String> {
+    let (answer, mut lines) = match state.start_need(log) {
+        StartNeed::Nothing => ("nothing to do".to_owned(), Vec::new()),
+        StartNeed::Members(holders) => {
+            let (steps, renderer) = (state.start_members(), Renderer::new(state));
+            let steps = steps.iter().map(|step| outline(&Step::of(step, &renderer)));
+            (Renderer::plain_start(&holders) + &list("shows", steps), Vec::new())
+        }
+        StartNeed::Alone(kind) => match Plan::of(state, log, kind, choices) {
             Ok(plan) => (start(&plan), plan.members.iter().map(part).collect()),
             Err(failure) => (
                 format!("{kind}, refused: {}", failure.message),
@@ -96,7 +117,8 @@ fn system_start(survey: &Survey, past: &Past, choices: &Choices) -> Vec<String> 
             ),
         },
     };
-    lines.insert(0, format!("system start: {answer}{}", list("awaits", survey.joining(past))));
+    let awaited = list("awaits", state.joining(log).into_iter().map(Member::with_problem));
+    lines.insert(0, format!("system start: {answer}{awaited}"));
     lines
 }
 

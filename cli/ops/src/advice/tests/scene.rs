@@ -4,10 +4,10 @@
 //! |---|---|
 //! | `WORDS, WORDS, ...` | the [members](super::member) n1, n2 and so on |
 //! | `n2 WORDS`, `all WORDS` | more words for one member, or for each |
-//! | `system ADAPTER`, `rules N`, `bft` | the charter; by default, a system that declares, under version 3 |
+//! | `system ADAPTER`, `bft` | the charter; by default, a system that declares |
 //! | `recovery WORDS` | the agents' fact of that name: `first`, `cold`, `declare`, `has-run` |
 //! | `watching MEMBERS` | the members whose hosts are not armed |
-//! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none, as from an older one |
+//! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none |
 //! | `proposal ID KIND TARGET [start] [signed] [approved] [held-up] [refused] [unreported] [running] [survivor=MEMBER] [fenced=MEMBER] [lacks=OPERATOR]...` | oldest first |
 //! | `slot KIND TARGET [stuck] [rebooted] [awaits=MEMBER]` | the decision in the slot |
 //! | `declared STATE [by=MEMBER] [rollback]` | a declaration as the coordinators list it, oldest first |
@@ -19,7 +19,7 @@
 use std::sync::LazyLock;
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::charter::{MemberLine, RuleLine, Version};
+use quorate_attest::charter::{MemberLine, RuleLine};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
@@ -89,9 +89,6 @@ impl Scene {
                 answers.status.adapter = adapter.to_owned();
                 answers.system = read::system(adapter);
             }
-            ["rules", "1"] => charter.set_version(Version::V1),
-            ["rules", "2"] => charter.set_version(Version::V2),
-            ["rules", "3"] => charter.set_version(Version::V3),
             ["bft"] => {
                 let (rule, value) = ("quorum".parse().unwrap(), "bft".parse().unwrap());
                 charter.rule.push(RuleLine { scope: Scope::All, rule, value });

@@ -73,11 +73,6 @@ pub async fn check_hosts(
 
 /// Returns the amendment that makes `cluster` watched or armed.
 pub fn draft(charter: &Charter, cluster: &ClusterId, is_watched: bool) -> Result<Charter, Failure> {
-    if !charter.is_v4() {
-        return Err(refused("only rules version 4 knows watched clusters").help(
-            "upgrade every coordinator and agent, then run `quorate charter next --upgrade`",
-        ));
-    }
     let mut draft = amendment::next(charter)?;
     draft.set_watched(cluster, is_watched);
     amendment::finish(&draft)

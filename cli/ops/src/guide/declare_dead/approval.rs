@@ -111,8 +111,10 @@ impl Guide<'_> {
             if self.args.growth.approve.is_empty() {
                 return Ok(None);
             }
-            return Err(Failure::usage("--approve needs a coordinator's mailbox, and none answers")
-                .help("repeat this command; with older coordinators, leave out --approve to join by files"));
+            return Err(Failure::usage(
+                "--approve needs a coordinator's mailbox, and none answers",
+            )
+            .help("repeat this command, or leave out --approve to join by files"));
         };
         let lines = self.exchange_requests(mailbox, charter, absent).await;
         let mut lines = lines.inspect_err(|_| self.memory.growth.mailbox = None)?;

@@ -205,8 +205,7 @@ impl Guide<'_> {
             why: &renderer.why(step),
         });
         let key = self.keys()?.swap_remove(0).0;
-        let saved =
-            start_wait::avoidable_seconds(charter, &self.cluster).filter(|_| may_stay_off(choice));
+        let saved = may_stay_off(choice).then(|| charter.survivor_wait_seconds(&self.cluster));
         let hosts = self.strengthened(Attested::powered_off(attested.clone()));
         let target = format!("cluster:{}", self.cluster);
         let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);

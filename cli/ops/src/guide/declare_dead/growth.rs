@@ -151,7 +151,7 @@ impl Guide<'_> {
         intent.accept_loss = self.args.accept_loss.filter(|limit| !limit.covers(Loss::UNKNOWN));
         let (key, _) = self.keys()?.swap_remove(0);
         let mut confirm = self.consent(&target, &Attested::NONE)?;
-        if charter.is_v4() && Box::pin(self.finds_empty(&mut intent, charter)).await? {
+        if Box::pin(self.finds_empty(&mut intent, charter)).await? {
             self.memory.growth.skips_windows = self.reporter.waits();
             intent.params.push(format!("{CONTENTS}={EMPTY}"));
             intent.accept_loss = Some(AcceptedLoss::UpTo(Loss::NONE));

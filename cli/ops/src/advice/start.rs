@@ -1,4 +1,6 @@
 //! Turns the planner's start into one that can be shown and proposed.
+//!
+//! A plan binds nothing: the coordinators and the survivor's agent check the proposal again.
 
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Extent, Loss};
