@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::timestamp_ms;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::{Failure, FailureKind};
 use crate::session::Session;
 
 /// The time for the first answer.

@@ -6,7 +6,7 @@ use quorate_attest::reading::{AlarmKind, Cause};
 use quorate_proto::pb::v1::{ActiveBan, AgentAlarm, ClusterReading, MemberReading};
 
 use super::{at, ms, span_ms};
-use crate::output::time::{now_ms, span};
+use crate::output::time::span;
 use crate::output::{Paper, Tone};
 
 /// The columns of [`cells`].

@@ -226,8 +226,7 @@ impl Action {
             Operation::Inspect { .. }
             | Operation::Follow { .. }
             | Operation::LookAgain { .. }
-            | Operation::Repair(_)
-            | _ => Self::Wait,
+            | Operation::Repair(_) => Self::Wait,
         }
     }
 }

@@ -4,7 +4,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::key::VerifierKey;
 
-use super::{drop_unused_rules, finish, next};
+use super::{finish, next};
 use crate::failure::Failure;
 
 /// Returns the next charter, in which `new` takes the place of the key `name`.
@@ -42,7 +42,7 @@ pub fn rotate_key(charter: &Charter, name: &str, new: &VerifierKey) -> Result<Ch
             .help("give the new key a shorter name")
         })?;
     }
-    drop_unused_rules(&mut draft);
+    draft.drop_unused_party_rules();
     finish(&draft)
 }
 
@@ -55,7 +55,7 @@ pub fn revoke_key(charter: &Charter, name: &str) -> Result<Charter, Failure> {
     let mut draft = next(charter)?;
     draft.operator.retain(|line| *line.key.name() != name);
     draft.agent.retain(|line| *line.key.name() != name);
-    drop_unused_rules(&mut draft);
+    draft.drop_unused_party_rules();
     let rotate = format!("quorate key rotate {name} --new FILE.vkey");
     let help = if charter.agent(&name).is_some() {
         format!(

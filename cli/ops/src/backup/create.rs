@@ -7,7 +7,6 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::Digest;
 use quorate_coordinator::{Config, storage::records};
 use quorate_platform::file;
-use quorate_proto::client::CallError;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::GetCheckpointRequest;
 use zeroize::Zeroizing;

@@ -77,9 +77,7 @@ impl Next {
         let (on, name) = match operation.place() {
             planner::Place::MemberHost => (Place::Host, member),
             planner::Place::NewHost => (Place::NewHost, member),
-            planner::Place::Operator | planner::Place::CoordinatorHost | _ => {
-                (Place::Operator, None)
-            }
+            planner::Place::Operator | planner::Place::CoordinatorHost => (Place::Operator, None),
         };
         let is_alternative = matches!(
             operation,

@@ -29,8 +29,8 @@ use crate::amendment::rules;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
 use crate::proposal::bundle::Bundle;
+use crate::proposal::former;
 use crate::proposal::last_known::LastKnown;
-use crate::proposal::{former, start_wait};
 use crate::signing::Signer;
 
 const FORMAT: &str = "quorate-recovery-plan/v3";

@@ -1,9 +1,8 @@
 //! The options of a declaration: `--survivor`, `--dead`, `--fenced` and `--disk` (R12).
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::Declaration;
 use quorate_attest::id::MemberId;
-use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_node::systems;
 use quorate_proto::error_code::ErrorCode;

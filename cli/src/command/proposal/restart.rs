@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId, Sentence};
 use quorate_attest::shell;
 use quorate_attest::text::Statement as _;
@@ -22,7 +21,7 @@ use crate::args::Confirmation;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
-use crate::view::{next_votes, short};
+use crate::view::short;
 
 /// Arguments of `restart`.
 #[derive(Debug, Args)]

@@ -32,7 +32,7 @@ use crate::guide::submission::Submission;
 use crate::guide::tally::{missing_operators, operators_needed};
 use crate::guide::vote::{approve, approve_after, withdraw};
 use crate::names::{last, short};
-use crate::proposal::{fetch, former, start_wait};
+use crate::proposal::{fetch, former};
 use crate::signing::{Signer, sentence};
 
 /// The hosts that a declaration concerns.
