@@ -83,7 +83,7 @@ pub(super) fn resolve(path: &Path) -> PathBuf {
     path.ancestors().find_map(resolved).unwrap_or_else(|| path.to_owned())
 }
 
-struct Survey {
+struct MountSurvey {
     hidden: BTreeSet<PathBuf>,
     needed: Vec<PathBuf>,
     /// The directories that cannot be one overlay.
@@ -91,7 +91,7 @@ struct Survey {
     entries: Vec<(PathBuf, Entry)>,
 }
 
-impl Survey {
+impl MountSurvey {
     fn walk(&mut self, directory: &Path) {
         // Entries that this user cannot list stay invisible.
         let mut children: Vec<DirEntry> =
@@ -145,7 +145,7 @@ impl View {
         let rebuilt = inner.filter_map(|path| path.parent()).chain(emptied);
         let rebuilt = rebuilt.flat_map(Path::ancestors).map(Path::to_owned).collect();
         let needed = needed.iter().flat_map(|path| [path.clone(), resolve(path)]).collect();
-        let mut survey = Survey { hidden, needed, rebuilt, entries: Vec::new() };
+        let mut survey = MountSurvey { hidden, needed, rebuilt, entries: Vec::new() };
         survey.walk(Path::new("/"));
         Ok(Self(survey.entries))
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::doctor::{self, Request, Verdict};
+use quorate_ops::doctor::{self, DoctorVerdict, Request};
 use quorate_ops::files::{AGENT_CONFIG, COORDINATOR_CONFIG};
 
 use crate::env::Env;
@@ -69,11 +69,11 @@ pub(crate) async fn run(args: DoctorArgs, env: &Env) -> CommandResult {
         }
     };
     let exit = match report.verdict {
-        Verdict::NotReady if report.quorum == Some(false) => Exit::NoQuorum,
-        Verdict::NotReady => Exit::Negative,
-        Verdict::Unknown => Exit::Error,
-        Verdict::Degraded if args.strict => Exit::Negative,
-        Verdict::Degraded | Verdict::Ready => Exit::Ok,
+        DoctorVerdict::NotReady if report.quorum == Some(false) => Exit::NoQuorum,
+        DoctorVerdict::NotReady => Exit::Negative,
+        DoctorVerdict::Unknown => Exit::Error,
+        DoctorVerdict::Degraded if args.strict => Exit::Negative,
+        DoctorVerdict::Degraded | DoctorVerdict::Ready => Exit::Ok,
     };
     env.printer.print(&DoctorPage { report, shows_passed: args.all })?;
     Ok(exit)

@@ -1,6 +1,6 @@
 //! The view of a readiness check.
 
-use quorate_ops::doctor::{Finding, Outcome, RecoveryEstimate, Report, Tolerance, Verdict};
+use quorate_ops::doctor::{DoctorVerdict, Finding, Outcome, RecoveryEstimate, Report, Tolerance};
 use serde::Serialize;
 
 use crate::output::time::span;
@@ -37,11 +37,11 @@ impl View for DoctorPage {
         }
         let is_untried = findings.iter().any(|it| it.not_tried && !it.ignored);
         let (tone, answer) = match verdict {
-            Verdict::Ready => (Tone::Good, "Ready to recover"),
-            Verdict::Degraded if is_untried => (Tone::Warn, "Recovery not tried"),
-            Verdict::Degraded => (Tone::Warn, "Ready to recover, with warnings"),
-            Verdict::Unknown => (Tone::Warn, "Readiness unknown"),
-            Verdict::NotReady => (Tone::Bad, "NOT ready to recover"),
+            DoctorVerdict::Ready => (Tone::Good, "Ready to recover"),
+            DoctorVerdict::Degraded if is_untried => (Tone::Warn, "Recovery not tried"),
+            DoctorVerdict::Degraded => (Tone::Warn, "Ready to recover, with warnings"),
+            DoctorVerdict::Unknown => (Tone::Warn, "Readiness unknown"),
+            DoctorVerdict::NotReady => (Tone::Bad, "NOT ready to recover"),
         };
         let [failed, unknown, warnings, passed] =
             [Outcome::Failed, Outcome::Unknown, Outcome::Warning, Outcome::Passed]

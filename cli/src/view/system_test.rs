@@ -1,6 +1,6 @@
 //! The results of `quorate system test`.
 
-use quorate_lab::history::{Entry, EverydayReport, Report, Row, Totals, Verdict};
+use quorate_lab::history::{Entry, EverydayReport, Report, Row, TestVerdict, Totals};
 
 use crate::output::time::span;
 use crate::output::{Paper, Tone, View, items, wrap};
@@ -13,11 +13,11 @@ impl View for Entry {
         let (name, cause) = (&self.name, self.cause.as_deref().unwrap_or_default());
         let steps = self.seed.as_ref().map(|_| format!(": {}", self.steps)).unwrap_or_default();
         let (tone, sign, result) = match self.result {
-            Verdict::Passed => {
+            TestVerdict::Passed => {
                 (Tone::Good, "✔", format!("passed in {}{steps}", span(self.duration_ms)))
             }
-            Verdict::Failed => (Tone::Bad, "✖", "failed:".to_owned()),
-            Verdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
+            TestVerdict::Failed => (Tone::Bad, "✖", "failed:".to_owned()),
+            TestVerdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
         };
         paper.line(format_args!("{} {name:16}  {result}", paper.tone(tone, sign)));
         let remedy = self.remedy.as_ref().map(|remedy| format!("In the file, {remedy}."));
@@ -57,7 +57,7 @@ impl View for Report {
             draw_indented(paper, text);
         }
         for entry in
-            self.results.iter().filter(|it| it.result == Verdict::Failed || it.logs.is_some())
+            self.results.iter().filter(|it| it.result == TestVerdict::Failed || it.logs.is_some())
         {
             let shortest =
                 if entry.is_minimal == Some(true) { "minimal steps" } else { "shortest steps" };
@@ -88,7 +88,7 @@ impl View for Row {
     fn draw(&self, paper: &mut Paper) {
         let (tone, sign, result) = match (&self.cause, self.result) {
             (Some(cause), _) => (Tone::Warn, "●", format!("skipped: {cause}")),
-            (None, Verdict::Passed) => (Tone::Good, "✔", self.figures()),
+            (None, TestVerdict::Passed) => (Tone::Good, "✔", self.figures()),
             (None, _) => (Tone::Bad, "✖", self.figures()),
         };
         paper.line(format_args!("{} {:22} {result}", paper.tone(tone, sign), self.name));

@@ -37,14 +37,14 @@ use self::checks::Sequence;
 use self::engine::Trial;
 pub use self::everyday::{EverydayReport, Row};
 use self::report::EventKind;
-pub use self::report::{Entry, Gaps, Report, Totals, Verdict};
+pub use self::report::{Entry, Gaps, Report, TestVerdict, Totals};
 use self::step::{History, Vocabulary};
 use self::violation::{Checked, Part};
 use crate::{Lab, Subject};
 
 /// The histories to run.
 #[derive(Debug)]
-pub enum Plan {
+pub enum CampaignPlan {
     /// The named checks.
     Checks,
     /// `count` random histories, with the seeds from `seed` on.
@@ -125,7 +125,7 @@ enum Job<V> {
 
 impl<'a> Campaign<'a> {
     /// Runs `plan`, and calls `show` with each result as soon as it is known.
-    pub fn run(&self, plan: Plan, show: impl FnMut(&Entry)) -> Result<Report, Failure> {
+    pub fn run(&self, plan: CampaignPlan, show: impl FnMut(&Entry)) -> Result<Report, Failure> {
         if self.subject.chain().is_some() {
             self.run_on::<chain::Trial>(plan, show)
         } else {
@@ -135,7 +135,7 @@ impl<'a> Campaign<'a> {
 
     fn run_on<E: Engine<'a>>(
         &self,
-        plan: Plan,
+        plan: CampaignPlan,
         mut show: impl FnMut(&Entry),
     ) -> Result<Report, Failure> {
         let jobs = jobs::<E>(plan, self.subject).map_err(Failure::usage)?;
@@ -193,7 +193,7 @@ impl<'a> Campaign<'a> {
             steps.push(part.to_string());
             let (began, mut entry) = (Instant::now(), Entry::passed(*name, steps.join(", ")));
             if let Some(failed) = failed {
-                entry.result = Verdict::Skipped;
+                entry.result = TestVerdict::Skipped;
                 entry.cause = Some(format!("it continues from \"{failed}\", which failed"));
                 send(entry);
                 continue;
@@ -238,7 +238,7 @@ impl<'a> Campaign<'a> {
         };
         let mut entry = once(history, true);
         entry.seed = seed.map(|seed| seed.to_string());
-        if entry.result == Verdict::Failed && seed.is_some() && self.shrink_runs > 0 {
+        if entry.result == TestVerdict::Failed && seed.is_some() && self.shrink_runs > 0 {
             let fails =
                 |shorter: &History<E::Verb>| once(shorter, false).requirement == entry.requirement;
             let shrunk = shrink::shrink(history, self.shrink_runs, fails);
@@ -249,16 +249,21 @@ impl<'a> Campaign<'a> {
     }
 }
 
-fn jobs<'a, E: Engine<'a>>(plan: Plan, subject: &Subject) -> Result<Vec<Job<E::Verb>>, String> {
+fn jobs<'a, E: Engine<'a>>(
+    plan: CampaignPlan,
+    subject: &Subject,
+) -> Result<Vec<Job<E::Verb>>, String> {
     let parse = |checks: &Sequence| {
         let parsed = checks.iter().map(|(name, steps)| Ok((*name, steps.parse()?)));
         parsed.collect::<Result<_, String>>().map(Job::<E::Verb>::Checks)
     };
     let draw = |seed| E::draw(subject, seed).map(|history| Job::History(Some(seed), history));
     match plan {
-        Plan::Checks => E::checks(subject).into_iter().map(parse).collect(),
-        Plan::Random { count, seed } => (0..count).map(|at| draw(seed.wrapping_add(at))).collect(),
-        Plan::Steps(steps) => {
+        CampaignPlan::Checks => E::checks(subject).into_iter().map(parse).collect(),
+        CampaignPlan::Random { count, seed } => {
+            (0..count).map(|at| draw(seed.wrapping_add(at))).collect()
+        }
+        CampaignPlan::Steps(steps) => {
             let refused = |why: String| format!("--steps: {why}");
             let history: History<E::Verb> = steps.parse().map_err(refused)?;
             E::admit(subject, &history).map_err(refused)?;

@@ -18,7 +18,7 @@ const NEVER_COVERED: [&str; 2] = [
 /// The outcome of a check, a history or an everyday event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum TestVerdict {
     /// Every requirement was met.
     Passed,
     /// A requirement was broken.
@@ -37,9 +37,10 @@ pub struct Totals {
 }
 
 impl Totals {
-    pub(super) fn of(all: impl Iterator<Item = Verdict> + Clone) -> Self {
-        let [passed, failed, skipped] = [Verdict::Passed, Verdict::Failed, Verdict::Skipped]
-            .map(|verdict| all.clone().filter(|it| *it == verdict).count());
+    pub(super) fn of(all: impl Iterator<Item = TestVerdict> + Clone) -> Self {
+        let [passed, failed, skipped] =
+            [TestVerdict::Passed, TestVerdict::Failed, TestVerdict::Skipped]
+                .map(|verdict| all.clone().filter(|it| *it == verdict).count());
         Self { passed, failed, skipped }
     }
 }
@@ -63,7 +64,7 @@ pub struct Entry {
     /// The check's name, `steps`, or the seed.
     pub name: String,
     /// Its outcome.
-    pub result: Verdict,
+    pub result: TestVerdict,
     /// The seed of a random history, in decimal like every 64-bit number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<String>,
@@ -106,7 +107,7 @@ impl Entry {
     pub(super) fn passed(name: impl Into<String>, steps: String) -> Self {
         Self {
             name: name.into(),
-            result: Verdict::Passed,
+            result: TestVerdict::Passed,
             seed: None,
             steps,
             duration_ms: 0,
@@ -126,15 +127,15 @@ impl Entry {
 
     /// Marks a named check as skipped if it passed without one of its steps.
     pub(super) fn require_all_steps(&mut self) {
-        if self.result == Verdict::Passed && !self.gaps.skipped_steps.is_empty() {
-            self.result = Verdict::Skipped;
+        if self.result == TestVerdict::Passed && !self.gaps.skipped_steps.is_empty() {
+            self.result = TestVerdict::Skipped;
             self.cause = Some("a step that it needs was not done".to_owned());
         }
     }
 
     /// Marks it as failed. Only a system with a `file` gets a remedy.
     pub(super) fn fail(&mut self, violation: &Violation, file: Option<&SystemFile>) {
-        self.result = Verdict::Failed;
+        self.result = TestVerdict::Failed;
         self.requirement = Some(violation.requirement);
         self.remedy = file.and_then(|file| violation.remedy(file));
         let lines = violation.cause.lines().map(str::trim).filter(|line| !line.is_empty());
@@ -146,7 +147,7 @@ impl Entry {
     pub(super) fn name_command(&mut self, system: &str) {
         let steps = self.shortest.as_ref().unwrap_or(&self.steps);
         let command = shell::quorate("system test").argument(system).option("--steps", steps);
-        self.command = (self.result == Verdict::Failed).then(|| command.into());
+        self.command = (self.result == TestVerdict::Failed).then(|| command.into());
     }
 }
 
@@ -229,7 +230,7 @@ mod tests {
         let mut entry = Entry::passed("hung member", "hang n2".to_owned());
         entry.gaps.unchecked.push("the forecast".to_owned());
         entry.require_all_steps();
-        assert_eq!(entry.result, Verdict::Passed);
+        assert_eq!(entry.result, TestVerdict::Passed);
         entry.gaps.skipped_steps.push("hang n2: the member does not run".to_owned());
         entry.require_all_steps();
         let json = serde_json::to_value(&entry).unwrap();
@@ -238,6 +239,6 @@ mod tests {
         assert_eq!(json["unchecked"][0], "the forecast");
         entry.fail(&Violation::new(Requirement::Probe, "it counts as up"), None);
         entry.require_all_steps();
-        assert_eq!(entry.result, Verdict::Failed);
+        assert_eq!(entry.result, TestVerdict::Failed);
     }
 }

@@ -28,7 +28,7 @@ pub struct Choices {
 
 /// A start that can be proposed.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct ProposedStart {
     /// Whether it is a first or a cold start.
     pub kind: StartKind,
     /// The member that starts alone.
@@ -64,7 +64,7 @@ pub struct Part {
     pub why: Option<String>,
 }
 
-impl Plan {
+impl ProposedStart {
     /// Plans a start of this `kind`.
     ///
     /// # Errors

@@ -11,11 +11,11 @@ use quorate_proto::pb::v1::{AutomationBar, ClusterStatus, MemberState, MemberSta
 
 use super::clusters::{participates, quorum_members};
 use super::report::{Findings, Outcome};
-use super::survey::Survey;
+use super::survey::CoordinatorSurvey;
 use crate::amendment;
 
 pub(super) fn check(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     charter: &Charter,
     playbooks: &[Playbook],
     findings: &mut Findings,
@@ -35,7 +35,7 @@ pub(super) fn check(
 }
 
 /// Reports what the rule `no-reopening` keeps automation from proposing after the next failure.
-fn bars(survey: &Survey, cluster: &str, findings: &mut Findings) {
+fn bars(survey: &CoordinatorSurvey, cluster: &str, findings: &mut Findings) {
     if let Some(why) = &survey.unlisted {
         let message = format!("the coordinators did not list the bars: {why}");
         return findings.add(Outcome::Unknown, "bar", cluster, message, "run this again");
@@ -84,7 +84,7 @@ fn votes(charter: &Charter, cluster: &ClusterId, findings: &mut Findings) {
 /// Names the rules that refuse because members are down or idle. Those that refuse in a whole cluster
 /// are among the charter's risks.
 fn floors(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     (charter, name): (&Charter, &ClusterId),
     cluster: &ClusterStatus,
     findings: &mut Findings,

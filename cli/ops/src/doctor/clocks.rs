@@ -4,12 +4,12 @@ use quorate_attest::charter::Charter;
 use quorate_attest::log_time::Span;
 
 use super::report::{Findings, Outcome};
-use super::survey::{Offset, Survey, millis};
+use super::survey::{CoordinatorSurvey, Offset, millis};
 use crate::names::last;
 
 const FIX: &str = "synchronise that host's clock with NTP";
 
-pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+pub(super) fn check(survey: &CoordinatorSurvey, charter: &Charter, findings: &mut Findings) {
     let mut clocks: Vec<(String, Offset)> = Vec::new();
     for (id, answers) in survey.answered() {
         clocks.extend(answers.clock.map(|offset| (format!("coordinator/{id}"), offset)));
@@ -44,7 +44,7 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
 
 /// Returns an agent's clock minus this host's. A delay on the way makes it look behind, so the
 /// highest reading is the best.
-fn agent_offset(survey: &Survey, agent: &str) -> Option<Offset> {
+fn agent_offset(survey: &CoordinatorSurvey, agent: &str) -> Option<Offset> {
     let readings = survey.answered().filter_map(|(_, answers)| {
         let (inspection, via) = (answers.agents.get(agent)?, answers.clock?);
         let ahead = millis(inspection.sent?)? - millis(inspection.received?)?;

@@ -14,14 +14,14 @@ use quorate_proto::planner::{Answers, ClusterState, When, is_idle};
 
 use super::readings;
 use super::report::{Findings, Outcome};
-use super::survey::{INSPECTION_MAX, Survey, members};
+use super::survey::{CoordinatorSurvey, INSPECTION_MAX, members};
 use crate::advice::{Action, examine, read};
 use crate::names::last;
 use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.
 pub(super) async fn check(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     charter: &Charter,
     inspected: &BTreeSet<String>,
     findings: &mut Findings,
@@ -53,7 +53,11 @@ pub(super) async fn check(
     settlement(survey, status, findings).await;
 }
 
-async fn settlement(survey: &Survey, status: &GetStatusResponse, findings: &mut Findings) {
+async fn settlement(
+    survey: &CoordinatorSurvey,
+    status: &GetStatusResponse,
+    findings: &mut Findings,
+) {
     let Some(session) = &survey.session else { return };
     let fix = format!("run `{}`", settle::COMMAND);
     match settle::open(session, status).await {
@@ -84,7 +88,7 @@ pub(super) fn quorum_members<'a>(
 
 /// Returns whether `member` counts for the floors: it is up, and no reading says that it is idle.
 pub(super) fn participates(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     cluster: &ClusterStatus,
     member: &MemberStatus,
 ) -> bool {
@@ -95,7 +99,7 @@ pub(super) fn participates(
 /// Returns the size of a cluster, its quorum, and the number of members that participate, if the
 /// state of enough of them is known.
 pub(super) fn count(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     charter: &Charter,
     cluster: &ClusterStatus,
 ) -> (usize, usize, Option<usize>) {
@@ -109,7 +113,11 @@ pub(super) fn count(
 }
 
 /// Returns how a cluster's service counts, and the words for it.
-fn service(survey: &Survey, charter: &Charter, cluster: &ClusterStatus) -> (Outcome, String) {
+fn service(
+    survey: &CoordinatorSurvey,
+    charter: &Charter,
+    cluster: &ClusterStatus,
+) -> (Outcome, String) {
     let readings = survey.readings.get(&cluster.name).cloned();
     let readings = readings.unwrap_or_else(|| ClusterReadings::new([], LogTime::MAX));
     let mut answers = Answers::new(cluster.clone(), readings, read::system(&cluster.adapter));
@@ -130,7 +138,7 @@ fn service(survey: &Survey, charter: &Charter, cluster: &ClusterStatus) -> (Outc
 }
 
 async fn health(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     status: &GetStatusResponse,
     charter: &Charter,
     cluster: &ClusterStatus,
@@ -200,7 +208,12 @@ fn obstacles(cluster: &ClusterStatus, findings: &mut Findings) {
     }
 }
 
-fn agent(survey: &Survey, member: &MemberStatus, is_inspected: bool, findings: &mut Findings) {
+fn agent(
+    survey: &CoordinatorSurvey,
+    member: &MemberStatus,
+    is_inspected: bool,
+    findings: &mut Findings,
+) {
     let subject = format!("agent/{}", last(&member.agent));
     let state_at =
         |status| members(status).find(|it| it.agent == member.agent).map(|it| it.agent_state());
@@ -248,7 +261,7 @@ fn agent(survey: &Survey, member: &MemberStatus, is_inspected: bool, findings: &
     }
 }
 
-fn budgets(survey: &Survey, findings: &mut Findings) {
+fn budgets(survey: &CoordinatorSurvey, findings: &mut Findings) {
     let Some(budgets) = &survey.budgets else {
         let message = "the coordinators did not list the budgets";
         return findings.add(Outcome::Unknown, "budget", "deployment", message, "run this again");

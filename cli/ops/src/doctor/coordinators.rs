@@ -7,7 +7,7 @@ use quorate_attest::log_time::Span;
 use quorate_proto::pb::v1::HostStatus;
 
 use super::report::{Findings, Outcome};
-use super::survey::{Answers, Survey, millis};
+use super::survey::{Answers, CoordinatorSurvey, millis};
 use crate::advice::read::AGE_MAX_SECONDS;
 use crate::upgrade;
 
@@ -15,7 +15,7 @@ const ALL: &str = "coordinators";
 /// A store that has used more of its quota is a warning.
 const STORE_PERCENT_MAX: u64 = 80;
 
-pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+pub(super) fn check(survey: &CoordinatorSurvey, charter: &Charter, findings: &mut Findings) {
     if survey.session.is_none() {
         return;
     }
@@ -43,7 +43,7 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
 }
 
 /// Warns if the coordinators differ in whom they notify, because each sends only to its own sinks.
-fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+fn sinks(survey: &CoordinatorSurvey, charter: &Charter, findings: &mut Findings) {
     // Each party has its own sinks, and must not copy another's secrets.
     if charter.has_parties() {
         return;
@@ -65,7 +65,7 @@ fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
 }
 
 /// Warns if the coordinators and this program are not all of one release.
-fn versions(survey: &Survey, findings: &mut Findings) {
+fn versions(survey: &CoordinatorSurvey, findings: &mut Findings) {
     const OWN: &str = env!("CARGO_PKG_VERSION");
     for (id, answers) in survey.answered() {
         let version = &answers.status.version;
@@ -87,7 +87,7 @@ pub(super) fn rules(charter: &Charter, findings: &mut Findings) {
 }
 
 /// Checks the configured coordinators when no charter is known.
-pub(super) fn reachability(survey: &Survey, findings: &mut Findings) {
+pub(super) fn reachability(survey: &CoordinatorSurvey, findings: &mut Findings) {
     for id in survey.coordinators.keys() {
         coordinator(survey, *id, findings);
     }
@@ -96,7 +96,7 @@ pub(super) fn reachability(survey: &Survey, findings: &mut Findings) {
     }
 }
 
-fn coordinator(survey: &Survey, id: u64, findings: &mut Findings) {
+fn coordinator(survey: &CoordinatorSurvey, id: u64, findings: &mut Findings) {
     let subject = format!("coordinator/{id}");
     match survey.coordinators.get(&id) {
         Some(Ok(answers)) => reached(survey, &subject, answers, findings),
@@ -116,7 +116,7 @@ fn coordinator(survey: &Survey, id: u64, findings: &mut Findings) {
     }
 }
 
-fn reached(survey: &Survey, subject: &str, answers: &Answers, findings: &mut Findings) {
+fn reached(survey: &CoordinatorSurvey, subject: &str, answers: &Answers, findings: &mut Findings) {
     let status = &answers.status;
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
     let is_cut_off = survey.cut_off.contains(&status.coordinator_id);
@@ -156,7 +156,7 @@ fn reached(survey: &Survey, subject: &str, answers: &Answers, findings: &mut Fin
     }
 }
 
-fn quorum(survey: &Survey, findings: &mut Findings) {
+fn quorum(survey: &CoordinatorSurvey, findings: &mut Findings) {
     let (answered, asked) = (survey.answered().count(), survey.coordinators.len());
     if survey.has_quorum {
         return findings.pass("quorum", ALL, "the leader answers with a majority");
@@ -178,7 +178,7 @@ fn quorum_fix(answered: usize, asked: usize) -> &'static str {
 }
 
 /// Checks that the newest certified head is young enough for a gate or an executor.
-fn certification(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+fn certification(survey: &CoordinatorSurvey, charter: &Charter, findings: &mut Findings) {
     let age = |(_, answers): (u64, &Answers)| {
         let now =
             i64::try_from(answers.status_ms).ok()? + answers.clock.map_or(0, |clock| clock.ms);
@@ -205,11 +205,11 @@ fn certification(survey: &Survey, charter: &Charter, findings: &mut Findings) {
 }
 
 /// Counts the charter's coordinators that answer and have no reason not to cosign.
-pub(super) fn cosigners(survey: &Survey, charter: &Charter) -> usize {
+pub(super) fn cosigners(survey: &CoordinatorSurvey, charter: &Charter) -> usize {
     charter.node_ids().filter(|id| can_cosign(survey, *id)).count()
 }
 
-fn can_cosign(survey: &Survey, id: u64) -> bool {
+fn can_cosign(survey: &CoordinatorSurvey, id: u64) -> bool {
     let Some(Ok(answers)) = survey.coordinators.get(&id) else { return false };
     let is_free = |status| matches!(status, HostStatus::NotShared | HostStatus::Confirmed);
     !survey.cut_off.contains(&id)
@@ -217,7 +217,7 @@ fn can_cosign(survey: &Survey, id: u64) -> bool {
         && !answers.status.alarms.iter().any(|it| matches!(&*it.name, "divergence" | "fault"))
 }
 
-fn alarms(survey: &Survey, findings: &mut Findings) {
+fn alarms(survey: &CoordinatorSurvey, findings: &mut Findings) {
     // An alarm about replicated state comes from every coordinator.
     let mut raised: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
     for (id, answers) in survey.answered() {
@@ -272,7 +272,10 @@ mod tests {
             host: None,
             sinks: None,
         };
-        let mut survey = Survey { coordinators: [(2, Ok(answers))].into(), ..Survey::default() };
+        let mut survey = CoordinatorSurvey {
+            coordinators: [(2, Ok(answers))].into(),
+            ..CoordinatorSurvey::default()
+        };
         assert!(can_cosign(&survey, 2));
         survey.cut_off.insert(2);
         assert!(!can_cosign(&survey, 2));

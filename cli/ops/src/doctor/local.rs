@@ -11,7 +11,7 @@ use quorate_proto::inspection;
 
 use super::Request;
 use super::report::{Findings, Outcome};
-use super::survey::Survey;
+use super::survey::CoordinatorSurvey;
 use crate::failure::{Failure, chain};
 use crate::names::last;
 use crate::session::{Context, Options};
@@ -73,7 +73,7 @@ impl Local {
     /// because they run as another user. Returns the key names of the inspected agents.
     pub(super) async fn inspect(
         &self,
-        survey: &Survey,
+        survey: &CoordinatorSurvey,
         charter: Option<&Charter>,
         findings: &mut Findings,
     ) -> BTreeSet<String> {

@@ -10,7 +10,7 @@ use quorate_node::adapters::carrier_of;
 use quorate_node::playbook::Playbook;
 
 use super::report::{Findings, Outcome, RecoveryEstimate, Tolerance};
-use super::survey::Survey;
+use super::survey::CoordinatorSurvey;
 use super::{clusters, coordinators};
 use crate::amendment::{self, RiskKind};
 
@@ -42,7 +42,7 @@ fn entry(of: &'static str, counts: (usize, usize, Option<usize>), purpose: &str)
 
 /// Counts the losses that each ability survives, and warns of single points of failure.
 pub(super) fn tolerance(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     charter: &Charter,
     findings: &mut Findings,
 ) -> Vec<Tolerance> {
@@ -117,7 +117,7 @@ fn domains(charter: &Charter, operators_needed: usize, findings: &mut Findings) 
 }
 
 /// Compares the machines on which the daemons run with the charter's shared hosts.
-fn machines(survey: &Survey, charter: &Charter, spare: usize, findings: &mut Findings) {
+fn machines(survey: &CoordinatorSurvey, charter: &Charter, spare: usize, findings: &mut Findings) {
     let mut machines: BTreeMap<&str, Vec<u64>> = BTreeMap::new();
     for (id, answers) in survey.answered() {
         let machine = answers.inspection.as_ref().map_or("", |it| &it.machine);
@@ -156,7 +156,7 @@ fn machines(survey: &Survey, charter: &Charter, spare: usize, findings: &mut Fin
 }
 
 /// Returns whether a declaration is one of the cluster's recoveries.
-fn declares(survey: &Survey, charter: &Charter, line: &ClusterLine) -> bool {
+fn declares(survey: &CoordinatorSurvey, charter: &Charter, line: &ClusterLine) -> bool {
     let mut reports =
         charter.agents(&line.name).filter_map(|it| survey.inspection(it.key.name().as_str()));
     charter.fails_closed(&line.name)
@@ -166,7 +166,7 @@ fn declares(survey: &Survey, charter: &Charter, line: &ClusterLine) -> bool {
 
 /// Estimates the time that a declaration takes in each cluster, and compares it with its playbook.
 pub(super) fn recovery(
-    survey: &Survey,
+    survey: &CoordinatorSurvey,
     charter: &Charter,
     playbooks: &[Playbook],
     findings: &mut Findings,

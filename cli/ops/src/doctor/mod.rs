@@ -21,9 +21,11 @@ use quorate_node::playbook::Playbook;
 
 use self::local::Local;
 use self::report::Findings;
-pub use self::report::{CHECKS, Finding, Outcome, RecoveryEstimate, Report, Tolerance, Verdict};
+pub use self::report::{
+    CHECKS, DoctorVerdict, Finding, Outcome, RecoveryEstimate, Report, Tolerance,
+};
+use self::survey::CoordinatorSurvey;
 pub use self::survey::INSPECTION_MAX;
-use self::survey::Survey;
 use crate::failure::Failure;
 use crate::files::{self, playbook};
 use crate::session::{Context, Options, Session};
@@ -73,9 +75,9 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
     let survey = match session {
         Some(session) => {
             session.learn_authorities().await;
-            Survey::take(session, options.timeout).await
+            CoordinatorSurvey::take(session, options.timeout).await
         }
-        None => Survey::default(),
+        None => CoordinatorSurvey::default(),
     };
     let pinned = context.charter.iter().chain(local.charters());
     let charter = survey.charter.clone().or_else(|| pinned_charter(pinned, &mut findings));

@@ -7,12 +7,12 @@ use quorate_proto::planner::is_idle;
 
 use super::clusters::is_in_service;
 use super::report::{Findings, Outcome};
-use super::survey::Survey;
+use super::survey::CoordinatorSurvey;
 use crate::names::last;
 
 const UNCHECKED: &str = "so floors use the probe, and outcomes are not checked against the cluster";
 
-pub(super) fn check(survey: &Survey, cluster: &ClusterStatus, findings: &mut Findings) {
+pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, findings: &mut Findings) {
     let Some(readings) = survey.readings.get(&cluster.name) else {
         let message = format!("no coordinator lists readings, {UNCHECKED}");
         return findings.note("reading", &cluster.name, message);
@@ -164,7 +164,10 @@ mod tests {
             readings.insert(&name(at).parse().unwrap(), note);
             cluster.members.push(MemberStatus { member: name(at), ..MemberStatus::default() });
         }
-        let survey = Survey { readings: [("db".to_owned(), readings)].into(), ..Survey::default() };
+        let survey = CoordinatorSurvey {
+            readings: [("db".to_owned(), readings)].into(),
+            ..CoordinatorSurvey::default()
+        };
         let mut findings = Findings::ignoring(&[]).unwrap();
         check(&survey, &cluster, &mut findings);
         let all = findings.conclude(Report::default()).findings.into_iter();

@@ -111,7 +111,7 @@ pub struct Finding {
 /// The answer of a readiness check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Verdict {
+pub enum DoctorVerdict {
     /// Every check passed.
     Ready,
     /// There are only warnings.
@@ -165,7 +165,7 @@ pub struct RecoveryEstimate {
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Report {
     /// The answer.
-    pub verdict: Verdict,
+    pub verdict: DoctorVerdict,
     /// Whether the coordinators answered a linearizable read; `None` if they could not be asked.
     pub quorum: Option<bool>,
     /// All findings, worst first.
@@ -258,10 +258,10 @@ impl Findings {
         self.all.dedup();
         let worst = self.all.iter().filter(|it| !it.ignored).map(|it| it.result).min();
         let verdict = match worst {
-            Some(Outcome::Failed) => Verdict::NotReady,
-            Some(Outcome::Unknown) | None => Verdict::Unknown,
-            Some(Outcome::Warning) => Verdict::Degraded,
-            Some(Outcome::Passed) => Verdict::Ready,
+            Some(Outcome::Failed) => DoctorVerdict::NotReady,
+            Some(Outcome::Unknown) | None => DoctorVerdict::Unknown,
+            Some(Outcome::Warning) => DoctorVerdict::Degraded,
+            Some(Outcome::Passed) => DoctorVerdict::Ready,
         };
         Report { verdict, findings: self.all, notes: self.notes, ..report }
     }

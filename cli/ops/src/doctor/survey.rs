@@ -57,7 +57,7 @@ pub(super) struct Answers {
 
 /// The answers of all coordinators.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct CoordinatorSurvey {
     /// `None` if no call could be made. Its reads are stale without a quorum.
     pub(super) session: Option<Session>,
     pub(super) has_quorum: bool,
@@ -76,7 +76,7 @@ pub(super) struct Survey {
     pub(super) readings: BTreeMap<String, ClusterReadings>,
 }
 
-impl Survey {
+impl CoordinatorSurvey {
     pub(super) async fn take(mut session: Session, timeout: Duration) -> Self {
         let client = session.client.clone().with_deadline(timeout);
         let consistency = Consistency::Linearizable.into();

@@ -8,7 +8,7 @@ use quorate_proto::planner::{self, Operation, PlannedStep, Renderer};
 use serde::Serialize;
 
 use crate::advice::Step;
-use crate::advice::start::{Part, Plan};
+use crate::advice::start::{Part, ProposedStart};
 
 /// The machine on which a step runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -156,8 +156,8 @@ impl StartView {
         Self { cluster: cluster.to_string(), due: "none", summary, next, ..Self::default() }
     }
 
-    pub(super) fn of(cluster: &ClusterId, plan: &Plan) -> Self {
-        let Plan { kind, survivor, loss, .. } = plan;
+    pub(super) fn of(cluster: &ClusterId, plan: &ProposedStart) -> Self {
+        let ProposedStart { kind, survivor, loss, .. } = plan;
         let lost = if *loss == Loss::NONE {
             "No data is lost".to_owned()
         } else {

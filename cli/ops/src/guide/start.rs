@@ -28,7 +28,7 @@ use super::propose::proposer;
 use super::report::StartView;
 use super::tally::{next_votes, operators_needed};
 use super::vote::{approve_own, withdraw};
-use crate::advice::start::{Choices, Plan};
+use crate::advice::start::{Choices, ProposedStart};
 use crate::advice::{Step, read};
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::proposal::declare::add_default_method;
@@ -250,7 +250,7 @@ impl Start<'_> {
             }
             let need = state.start_need(log);
             let StartNeed::Alone(kind) = need else { return self.without_start(state, need).await };
-            let mut plan = Plan::of(&state, log, kind, &choices)?;
+            let mut plan = ProposedStart::of(&state, log, kind, &choices)?;
             let known = measured.as_ref().filter(|(of, _)| *of == plan.survivor).map(|(_, it)| it);
             let params = self.params(&mut plan, known)?;
             if self.args.dry_run {
@@ -307,7 +307,11 @@ impl Start<'_> {
     }
 
     /// Returns the parameters of `plan`, with the loss and the work that its survivor has `measured`.
-    fn params(&self, plan: &mut Plan, measured: Option<&Preflight>) -> Result<Vec<Param>, Failure> {
+    fn params(
+        &self,
+        plan: &mut ProposedStart,
+        measured: Option<&Preflight>,
+    ) -> Result<Vec<Param>, Failure> {
         // The coordinators may hold different last positions of a member that stays out.
         if let Some(loss) = measured.and_then(|it| it.loss).filter(|_| !plan.is_lossless()) {
             plan.loss.known = plan.loss.known.max(loss.known);
@@ -331,7 +335,11 @@ impl Start<'_> {
     }
 
     /// Builds the proposal, and has the coordinators check it.
-    async fn validate(&self, plan: &Plan, params: Vec<Param>) -> Result<Proposal, Failure> {
+    async fn validate(
+        &self,
+        plan: &ProposedStart,
+        params: Vec<Param>,
+    ) -> Result<Proposal, Failure> {
         let Self { session, charter, cluster, .. } = self;
         let reason = self.args.reason.clone().unwrap_or_else(|| format!("{} start", plan.kind));
         let target = format!("cluster:{cluster}");
@@ -356,7 +364,7 @@ impl Start<'_> {
     /// Opens the proposal of `plan`, and withdraws the earlier ones.
     async fn open(
         &mut self,
-        plan: &Plan,
+        plan: &ProposedStart,
         params: Vec<Param>,
         state: &ClusterState,
     ) -> Result<(), Failure> {
@@ -382,7 +390,7 @@ impl Start<'_> {
     }
 
     /// Asks for the confirmation of a plan that gives something up, once for each such plan.
-    fn confirm(&mut self, plan: &Plan, proposal: &Proposal) -> Result<(), Failure> {
+    fn confirm(&mut self, plan: &ProposedStart, proposal: &Proposal) -> Result<(), Failure> {
         let out = plan.members.iter().filter_map(|it| Some((&it.member, it.why.as_ref()?)));
         let mut impact =
             vec![format!("survivor    {}", plan.survivor), format!("accept loss {}", plan.loss)];
@@ -419,7 +427,7 @@ impl Start<'_> {
 
     async fn approve(
         &mut self,
-        plan: &Plan,
+        plan: &ProposedStart,
         text: &Proposal,
         shown: &pb::Proposal,
     ) -> CommandResult {
@@ -453,7 +461,7 @@ impl Start<'_> {
     }
 
     /// Returns the failure for a survivor whose preflight does not pass.
-    fn unfit(&self, plan: &Plan, shown: &pb::Proposal, cause: &str) -> Failure {
+    fn unfit(&self, plan: &ProposedStart, shown: &pb::Proposal, cause: &str) -> Failure {
         let second = plan.runner_up.as_ref().map(|member| {
             format!(", or choose another member: {}", self.command().option("--member", member))
         });
@@ -467,7 +475,7 @@ impl Start<'_> {
     }
 
     /// Refuses a start on unrelated data, which only a declaration adopts.
-    fn unrelated(&self, plan: &Plan) -> Failure {
+    fn unrelated(&self, plan: &ProposedStart) -> Failure {
         let survivor = &plan.survivor;
         let mut adopt = shell::quorate("proposal create declare-dead")
             .option("--cluster", &self.cluster)

@@ -20,13 +20,13 @@ use super::collection::Log;
 use super::host::refused;
 use super::plan_file::{Plan, conflict};
 use crate::failure::{Failure, chain};
-use crate::settle::{Listing, Survey, members};
+use crate::settle::{AgentSurvey, Listing, members};
 
 /// What is known beyond the kept log.
 #[derive(Debug, Clone, Default)]
 pub struct Known {
     /// The agents' answers.
-    pub survey: Survey,
+    pub survey: AgentSurvey,
     /// The planner's pinned charter.
     pub pinned: Option<Charter>,
     /// The highest incarnation that an operator knows, such as [`Plan::highest_signed`].
@@ -89,7 +89,7 @@ impl Plan {
     /// Takes the incarnation from the file at `path`, in place of [`Self::settle`], if that is a plan
     /// for this recovery which an agent in `survey` already follows. Only the declarations can still
     /// change then. Returns whether it is one.
-    pub fn resume(&mut self, path: &Path, survey: &Survey) -> bool {
+    pub fn resume(&mut self, path: &Path, survey: &AgentSurvey) -> bool {
         let Ok(applied) = Self::read(path) else { return false };
         let recovery =
             |it: &IncarnationStatement| (it.old_origin.clone(), it.root, it.suspensions());

@@ -5,7 +5,7 @@ use quorate_attest::text::TextError;
 use quorate_node::log::trust::{Accounts, Difference, Draft, Finding, Replay};
 use serde::{Deserialize, Serialize};
 
-use super::Survey;
+use super::AgentSurvey;
 use crate::clock;
 use crate::failure::{Failure, chain};
 
@@ -71,7 +71,7 @@ impl Listing {
     /// is no difference.
     pub(crate) fn compare(
         replay: &Replay,
-        survey: &Survey,
+        survey: &AgentSurvey,
         mut accounts: Accounts,
         next: &Charter,
     ) -> Result<(Self, Option<Charter>), Failure> {

@@ -7,7 +7,7 @@ use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_node::log::trust::{Accounts, Replay};
 use quorate_proto::pb::v1::GetStatusResponse;
 
-use super::{Listing, Survey};
+use super::{AgentSurvey, Listing};
 use crate::failure::{Failure, chain};
 use crate::names::last;
 use crate::session::Session;
@@ -60,7 +60,10 @@ pub async fn read(session: &Session, charter: &Charter) -> Result<Replay, Failur
 ///
 /// # Errors
 /// `replay` is empty, a register to keep has no difference, or the result is no valid charter.
-pub fn amendment(replay: &Replay, survey: &Survey) -> Result<(Listing, Option<Charter>), Failure> {
+pub fn amendment(
+    replay: &Replay,
+    survey: &AgentSurvey,
+) -> Result<(Listing, Option<Charter>), Failure> {
     let history = replay.history().ok_or_else(|| Failure::unverified("the log is empty"))?;
     Listing::compare(replay, survey, Accounts::default(), &amendment::next(history.charter())?)
 }

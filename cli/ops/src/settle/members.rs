@@ -19,7 +19,7 @@ use quorate_proto::pb::v1::{
     ClusterReading, ListReadingsRequest, MemberReading, MemberRole, ReadingSource,
 };
 
-use super::Survey;
+use super::AgentSurvey;
 use crate::failure::{Failure, LocalReason};
 use crate::session::Session;
 
@@ -55,7 +55,7 @@ pub async fn review(
 /// # Errors
 /// The settlement leaves two writers.
 pub fn review_heard(
-    survey: &Survey,
+    survey: &AgentSurvey,
     replay: &Replay,
     next: &Charter,
 ) -> Result<Vec<String>, Failure> {

@@ -12,7 +12,7 @@ mod survey;
 
 pub use self::listing::{Listed, Listing, Unknown, describe};
 pub use self::live::{COMMAND, amendment, open, read};
-pub use self::survey::{Inquiry, Survey, survey};
+pub use self::survey::{AgentSurvey, Inquiry, survey};
 
 /// The option that names an agent whose address the log lacks.
 pub const AGENT_OPTION: &str = "--agent ID=HOST:PORT";

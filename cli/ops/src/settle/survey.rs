@@ -50,7 +50,7 @@ pub struct Inquiry {
 
 /// The answers of the agents.
 #[derive(Debug, Clone, Default)]
-pub struct Survey {
+pub struct AgentSurvey {
     /// The testimonies, each with the id of its agent or the name of its file.
     pub heard: Vec<(String, Testimony)>,
     /// The agents without one.
@@ -69,8 +69,13 @@ type Candidates = Vec<(String, String)>;
 ///
 /// # Errors
 /// An option is malformed, or a file is no agent's state of this deployment.
-pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result<Survey, Failure> {
-    let mut survey = Survey { keep: inquiry.keep.iter().cloned().collect(), ..Survey::default() };
+pub fn survey(
+    context: &Context,
+    charter: &Charter,
+    inquiry: &Inquiry,
+) -> Result<AgentSurvey, Failure> {
+    let mut survey =
+        AgentSurvey { keep: inquiry.keep.iter().cloned().collect(), ..AgentSurvey::default() };
     let agents = charter.agent.iter().map(|line| last(line.key.name().as_str()).to_owned());
     let mut missing: BTreeMap<_, _> = agents.map(|id| (id, NO_AGENT_ADDRESS.to_owned())).collect();
     for path in &inquiry.states {

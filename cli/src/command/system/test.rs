@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::value_parser;
-use quorate_lab::history::{Campaign, Plan};
+use quorate_lab::history::{Campaign, CampaignPlan};
 use quorate_lab::{Console, Screen, Subject};
 
 use crate::env::Env;
@@ -77,9 +77,11 @@ pub(crate) fn run(args: Args, env: &Env) -> CommandResult {
         env.printer.explain(format!("warning: {warning}"));
     }
     let plan = match (args.steps, args.histories) {
-        (Some(steps), _) => Plan::Steps(steps),
-        (None, Some(count)) => Plan::Random { count, seed: args.seed.unwrap_or_else(now_ms) },
-        (None, None) => Plan::Checks,
+        (Some(steps), _) => CampaignPlan::Steps(steps),
+        (None, Some(count)) => {
+            CampaignPlan::Random { count, seed: args.seed.unwrap_or_else(now_ms) }
+        }
+        (None, None) => CampaignPlan::Checks,
     };
     let campaign = Campaign {
         subject: &subject,

@@ -13,7 +13,7 @@ use quorate_node::voter::vote::Guard;
 use quorate_ops::audit;
 use quorate_ops::failure::Failure;
 use quorate_ops::incarnation::{self, Collect, Known, Plan};
-use quorate_ops::settle::{self, Survey};
+use quorate_ops::settle::{self, AgentSurvey};
 use quorate_ops::signing::Signer;
 use quorate_platform::key_file;
 
@@ -53,12 +53,12 @@ pub(super) async fn back_up(world: &World, party: &Party) {
 }
 
 /// Returns the testimonies of `hosts`, from the copies of their state.
-fn survey(hosts: &[Rc<Host>]) -> Survey {
+fn survey(hosts: &[Rc<Host>]) -> AgentSurvey {
     let testimony = |host: &Rc<Host>| {
         let state = GateState::read_any(&GateState::path(&host.agent_folder())).ok()?;
         Some((host.name.clone(), Testimony::of_stored(&state.pinned).ok()?))
     };
-    let mut survey = Survey::default();
+    let mut survey = AgentSurvey::default();
     survey.heard = hosts.iter().filter_map(testimony).collect();
     survey
 }

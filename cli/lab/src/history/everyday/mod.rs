@@ -27,7 +27,7 @@ pub use self::report::{EverydayReport, Row};
 use self::twins::Twins;
 use super::Campaign;
 use super::page::Operation;
-use super::report::Verdict;
+use super::report::TestVerdict;
 
 /// An outage of this length may have begun the quiet time of the rule against storms.
 const STORM_MS: u64 = 10_000;
@@ -92,7 +92,7 @@ impl Campaign<'_> {
         broken.extend(played.err().map(|it| Breach { limit: "setup", cause: it.cause }));
         let mut row = Row::new(event.name(), &records, broken);
         row.duration_ms = ms_of(began.elapsed());
-        let has_failed = row.result == Verdict::Failed;
+        let has_failed = row.result == TestVerdict::Failed;
         if let Some(twins) = kept.as_ref().filter(|_| has_failed || self.keeps_logs) {
             twins.guarded.lab.note(format_args!("checked: {records:?}"));
             row.guarded.logs = twins.guarded.lab.keep_logs().ok();

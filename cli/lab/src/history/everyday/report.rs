@@ -6,7 +6,7 @@ use quorate_ops::clock::span;
 use serde::Serialize;
 
 use super::super::page::Operation;
-use super::super::report::{Totals, Verdict};
+use super::super::report::{TestVerdict, Totals};
 use super::checker::{self, Breach};
 use super::records::{Notification, Records, Service};
 
@@ -57,7 +57,7 @@ pub struct Row {
     /// The event.
     pub name: String,
     /// Its outcome.
-    pub result: Verdict,
+    pub result: TestVerdict,
     pub(super) duration_ms: u64,
     pub(super) guarded: Figures,
     pub(super) twin: Figures,
@@ -92,7 +92,7 @@ impl Row {
         let commands = commands.map(|taken| taken.step.command.clone());
         Self {
             name: name.to_owned(),
-            result: if broken.is_empty() { Verdict::Passed } else { Verdict::Failed },
+            result: if broken.is_empty() { TestVerdict::Passed } else { TestVerdict::Failed },
             duration_ms: 0,
             guarded: Figures::new(&records.guarded, commands.collect()),
             twin: Figures::new(&records.bare, records.twin_help.clone()),
@@ -108,7 +108,7 @@ impl Row {
 
     pub(super) fn skipped(name: &str, cause: String) -> Self {
         let row = Self::new(name, &Records::default(), Vec::new());
-        Self { result: Verdict::Skipped, cause: Some(cause), ..row }
+        Self { result: TestVerdict::Skipped, cause: Some(cause), ..row }
     }
 }
 

@@ -5,7 +5,7 @@ use quorate_proto::planner::{
 };
 
 use super::scene::Scene;
-use crate::advice::start::{Choices, Part, Plan};
+use crate::advice::start::{Choices, Part, ProposedStart};
 use crate::advice::{Recovery, Step, Survivor};
 
 pub(super) fn of(scene: &Scene) -> Vec<String> {
@@ -109,7 +109,7 @@ fn system_start(state: &ClusterState, log: &VerifiedLog, choices: &Choices) -> V
             let steps = steps.iter().map(|step| outline(&Step::of(step, &renderer)));
             (Renderer::plain_start(&holders) + &list("shows", steps), Vec::new())
         }
-        StartNeed::Alone(kind) => match Plan::of(state, log, kind, choices) {
+        StartNeed::Alone(kind) => match ProposedStart::of(state, log, kind, choices) {
             Ok(plan) => (start(&plan), plan.members.iter().map(part).collect()),
             Err(failure) => (
                 format!("{kind}, refused: {}", failure.message),
@@ -122,7 +122,7 @@ fn system_start(state: &ClusterState, log: &VerifiedLog, choices: &Choices) -> V
     lines
 }
 
-fn start(plan: &Plan) -> String {
+fn start(plan: &ProposedStart) -> String {
     let parts = [
         format!("{} from {}; loss: {}", plan.kind, plan.survivor, plan.loss),
         flag(plan.is_lossless(), "; lossless").to_owned(),

@@ -40,7 +40,7 @@ use quorate_world::{CLUSTER, NETWORK, START_MS, World, agent_secret, note_signer
 use super::DECLARES;
 use super::member::{self, agent, fact};
 use crate::advice::read;
-use crate::advice::start::{Choices, Plan};
+use crate::advice::start::{Choices, ProposedStart};
 
 /// The log of a scene that adds no leaf. Signing one for each scene would take most of the tests' time.
 static FOUNDED: LazyLock<History> = LazyLock::new(|| World::new().history);
@@ -141,7 +141,7 @@ impl Scene {
     fn log_start(&mut self) {
         let (state, log) = (self.state(), self.log());
         let StartNeed::Alone(kind) = state.start_need(&log) else { panic!("no start is due") };
-        let plan = Plan::of(&state, &log, kind, &self.choices).unwrap();
+        let plan = ProposedStart::of(&state, &log, kind, &self.choices).unwrap();
         let params = Vec::from_iter(plan.params().unwrap().iter().map(ToString::to_string));
         let params = Vec::from_iter(params.iter().map(String::as_str));
         let survivor = plan.survivor.as_str();

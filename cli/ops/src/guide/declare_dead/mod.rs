@@ -151,7 +151,7 @@ pub async fn run(
     let session = session?;
     let cluster = cluster(args, &session, console).await?;
     reporter.cluster = Some(cluster.clone());
-    let memory = Memory::default();
+    let memory = RunMemory::default();
     let guide =
         Guide { args, console, commands, session: &session, cluster, host, reporter, memory };
     Box::pin(guide.lead()).await
@@ -182,7 +182,7 @@ async fn cluster(
 
 /// The progress of one run, which keeps it from repeating a step.
 #[derive(Default)]
-struct Memory {
+struct RunMemory {
     has_quorum: bool,
     has_planned: bool,
     /// The coordinators that this run has found suspended through their mailboxes.
@@ -263,7 +263,7 @@ struct Guide<'a> {
     /// This machine, if it is a surviving coordinator's host too.
     host: Option<Survivor<'a>>,
     reporter: Reporter<'a>,
-    memory: Memory,
+    memory: RunMemory,
 }
 
 impl Guide<'_> {
