@@ -110,7 +110,7 @@ pub enum Action {
     Reissue,
     /// Give up a stuck action whose executor is lost, or cannot end it.
     Abandon,
-    /// Raise the rules version, so that a tombstoned member can be the survivor.
+    /// Raise the rules version, so that the coordinators decide again.
     Upgrade,
     /// Give the cluster its first start, or a cold start.
     Start,

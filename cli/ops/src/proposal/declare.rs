@@ -74,11 +74,6 @@ pub fn add_default_method(draft: &mut Draft, charter: &Charter) {
     }
 }
 
-/// The way on when the survivor is tombstoned under an earlier rules version.
-pub(crate) const UPGRADE: &str = "keep its data: under rules version 3 it can be the survivor. Upgrade \
-    every coordinator and agent, draft the amendment with `quorate charter next --upgrade`, sign and \
-    submit it, and declare again";
-
 /// Returns the key of the fact that a bare `stop` or `proof` refers to.
 fn key_of(how: &str) -> Option<&'static str> {
     match how {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `WORDS, WORDS, ...` | the [members](super::member) n1, n2 and so on |
 //! | `n2 WORDS`, `all WORDS` | more words for one member, or for each |
-//! | `system ADAPTER`, `bft` | the charter; by default, a system that declares |
+//! | `system ADAPTER`, `bft`, `upgrade-pending` | the charter; by default, a system that declares |
 //! | `recovery WORDS` | the agents' fact of that name: `first`, `cold`, `declare`, `has-run` |
 //! | `watching MEMBERS` | the members whose hosts are not armed |
 //! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none |
@@ -19,7 +19,7 @@
 use std::sync::LazyLock;
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::charter::{MemberLine, RuleLine};
+use quorate_attest::charter::{MemberLine, RuleLine, Version};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
@@ -89,6 +89,7 @@ impl Scene {
                 answers.status.adapter = adapter.to_owned();
                 answers.system = read::system(adapter);
             }
+            ["upgrade-pending"] => charter.set_version(Version::V3),
             ["bft"] => {
                 let (rule, value) = ("quorum".parse().unwrap(), "bft".parse().unwrap());
                 charter.rule.push(RuleLine { scope: Scope::All, rule, value });
