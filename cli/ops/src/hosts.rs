@@ -127,7 +127,7 @@ impl PermitSigner<'_> {
             Ok(()) => {}
             Err(unusable) => return Err(unusable.into()),
         }
-        self.signer.try_sign(HostPermit::new(origin, nonce, self.release.survivor_destroyed))
+        self.signer.sign(HostPermit::new(origin, nonce, self.release.survivor_destroyed))
     }
 
     /// Signs a permit for each waiting coordinator of `all`, submits it, and updates `all`. Returns

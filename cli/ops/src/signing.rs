@@ -87,19 +87,19 @@ impl Signer {
     ///
     /// # Errors
     /// The key is in `ssh-agent`, which refuses or does not answer.
-    pub fn try_sign<S: Statement>(&self, statement: S) -> Result<Signed<S>, Failure> {
+    pub fn sign<S: Statement>(&self, statement: S) -> Result<Signed<S>, Failure> {
         Ok(Signed::by(self.inner(), statement)?)
     }
 
     /// Adds this signature to a statement that another operator began and printed.
     ///
     /// # Errors
-    /// The file cannot be read, or holds no such statement; or as [`Signer::try_sign`].
+    /// The file cannot be read, or holds no such statement; or as [`Signer::sign`].
     pub fn add_to<S: Statement + Clone>(&self, path: &Path) -> Result<Signed<S>, Failure> {
         let begun = Signed::<S>::parse(&files::read_note(path)?).map_err(|error| {
             Failure::unverified(format!("{}: {}", path.display(), chain(&error)))
         })?;
-        let own = self.try_sign(begun.statement.clone())?;
+        let own = self.sign(begun.statement.clone())?;
         let mut lines = begun.lines;
         lines.extend(own.lines);
         Ok(Signed::new(begun.statement, lines))

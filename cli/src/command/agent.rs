@@ -229,7 +229,7 @@ pub(super) async fn send_act(
         nonce: nonce()?,
     };
     act.check().map_err(|error| Failure::usage(error.to_string()))?;
-    send_signed_act(session, &charter, &signer.try_sign(act)?, mutation).await
+    send_signed_act(session, &charter, &signer.sign(act)?, mutation).await
 }
 
 /// Submits an act. If it needs further parties, writes it to a file for them and fails.

@@ -119,7 +119,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             let signer = Signer::of(args.common.key.as_deref(), &session.context)?;
             let until = Some(clock::in_span(args.span)?);
             let pause = begin(&session, Automation::Paused, &args.common, &args.reason, until);
-            submit(&session, &signer.try_sign(pause.await?)?, &args.common.mutation, env).await
+            submit(&session, &signer.sign(pause.await?)?, &args.common.mutation, env).await
         }
         Verb::Resume(args) => {
             let signer = Signer::of(args.common.key.as_deref(), &session.context)?;
@@ -127,7 +127,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                 (Some(path), _) => signer.add_to::<Pause>(path)?,
                 (None, Some(reason)) => {
                     let resume = begin(&session, Automation::Running, &args.common, reason, None);
-                    signer.try_sign(resume.await?)?
+                    signer.sign(resume.await?)?
                 }
                 (None, None) => return Err(Failure::usage("give --reason or --note")),
             };

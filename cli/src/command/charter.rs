@@ -346,7 +346,7 @@ pub(super) fn explain(old: &Charter, new: &Charter, env: &Env) {
 pub(super) fn signed_by(charter: Charter, keys: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
     let mut lines = Vec::new();
     for key in keys {
-        lines.extend(Signer::open(key)?.try_sign(charter.clone())?.lines);
+        lines.extend(Signer::open(key)?.sign(charter.clone())?.lines);
     }
     Ok(Signed::new(charter, lines))
 }
@@ -387,7 +387,7 @@ async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     if read.statement.settlement().is_some_and(|it| !it.entries.is_empty()) {
         env.printer.explain(crate::view::settlement::ATTEST_ONE_WRITER);
     }
-    let own = signer.try_sign(read.statement)?;
+    let own = signer.sign(read.statement)?;
     let signed = Signed::new(own.statement, [read.lines, own.lines].concat());
     if let Some((_, old)) = &compared {
         Review::check_owners_signed(old, &signed, &args.on_behalf_of)?;

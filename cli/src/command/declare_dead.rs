@@ -12,7 +12,7 @@ use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::console::Pending;
 use quorate_ops::guide::declare_dead::{self, Commands, GrowthOptions, Options};
-use quorate_ops::incarnation::Plan;
+use quorate_ops::incarnation::IncarnationPlan;
 use quorate_ops::join::{Cluster, Grant, MemberName, NamedHost, Query, Request, Standing};
 use quorate_ops::session::Session;
 use quorate_proto::client::Endpoint;
@@ -203,7 +203,12 @@ impl Nested<'_> {
 }
 
 impl Commands for Nested<'_> {
-    fn draft_plan(&self, collections: &[PathBuf], out: &Path, key: &Path) -> Result<Plan, Failure> {
+    fn draft_plan(
+        &self,
+        collections: &[PathBuf],
+        out: &Path,
+        key: &Path,
+    ) -> Result<IncarnationPlan, Failure> {
         let args = self.args;
         let signing = PlanSigningArgs {
             key: Some(key.to_owned()),
@@ -215,15 +220,15 @@ impl Commands for Nested<'_> {
         recover::draft((collections, out), &args.reason, parts, &signing, self.env)
     }
 
-    fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure> {
+    fn declare_staying_off(&self, plan: &mut IncarnationPlan, key: &Path) -> Result<(), Failure> {
         self.declaration(true).add_to(plan, &self.args.reason, Some(key), self.env)
     }
 
-    fn attestation(&self, plan: &Plan) -> Vec<String> {
+    fn attestation(&self, plan: &IncarnationPlan) -> Vec<String> {
         PlanView::of(plan).attestation()
     }
 
-    fn concessions(&self, plan: &Plan) -> Vec<String> {
+    fn concessions(&self, plan: &IncarnationPlan) -> Vec<String> {
         PlanView::of(plan).concessions(&plan.powered_off())
     }
 

@@ -124,7 +124,7 @@ async fn sign(args: SignArgs, env: &Env) -> CommandResult {
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
     let signed = match &args.note {
         Some(path) => signer.add_to::<Override>(path)?,
-        None => signer.try_sign(begin(&args, &session, env).await?)?,
+        None => signer.sign(begin(&args, &session, env).await?)?,
     };
     if quorate_attest::offline_start::is_permit(&signed.statement) {
         // Only `permit sign` consults the key's guard.

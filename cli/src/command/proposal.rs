@@ -297,7 +297,7 @@ async fn end(args: &EndArgs, env: &Env) -> CommandResult {
     if reason.as_str().len() > Sentence::BYTES_MAX {
         reason = signing::sentence("--reason", &args.reason, &session.charter().await?)?;
     }
-    let veto: Signed<Veto> = signer.try_sign(Veto {
+    let veto: Signed<Veto> = signer.sign(Veto {
         origin: proposal.origin.clone(),
         epoch: proposal.epoch,
         proposal: proposal.id(),
@@ -312,7 +312,7 @@ async fn end(args: &EndArgs, env: &Env) -> CommandResult {
     // With parties, the veto binds once enough of them have signed the same text.
     let is_open = |it: &VetoProposalResponse| it.proposal.as_ref().is_some_and(is_undecided);
     if is_open(&response) && !args.mutation.dry_run && session.charter().await?.has_parties() {
-        let note = signer.try_sign(veto.statement.joint())?.to_bytes();
+        let note = signer.sign(veto.statement.joint())?.to_bytes();
         let joint = VetoProposalRequest { note, validate_only: false, request_id: request_id() };
         response = session.client.veto_proposal(joint).await?;
         if is_open(&response) {

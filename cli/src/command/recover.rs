@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
 use quorate_ops::guide::recovery_plan::{Signing, check_unread, question, verified};
-use quorate_ops::incarnation::{self, Collect, OpenSlot, Plan};
+use quorate_ops::incarnation::{self, Collect, IncarnationPlan, OpenSlot};
 use quorate_ops::proposal::former;
 use quorate_ops::signing::Signer;
 use quorate_platform::file::{self, Replace};
@@ -204,7 +204,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Collect(args) => collect(args, env),
         Verb::Plan(args) => plan(&args, env),
         Verb::Sign(args) => {
-            let mut plan = Plan::read(&args.plan)?;
+            let mut plan = IncarnationPlan::read(&args.plan)?;
             sign(&mut plan, &args.signing, args.stays_off, env)?;
             save(&mut plan, &args.plan, env)
         }
@@ -252,7 +252,7 @@ pub(super) fn draft(
     (settlement, declaration): (&SettlementArgs, &DeclarationArgs),
     signing: &PlanSigningArgs,
     env: &Env,
-) -> Result<Plan, Failure> {
+) -> Result<IncarnationPlan, Failure> {
     let mut plan = incarnation::plan(files.0, reason, settlement.trusted(env)?.as_ref())?;
     let PlanSigningArgs { key, abort, survivor_destroyed, .. } = signing;
     let release = incarnation::release(abort, *survivor_destroyed, plan.previous_charter())?;
@@ -263,7 +263,7 @@ pub(super) fn draft(
 
 /// Shows the plan, asks for the attestation, and signs.
 fn sign(
-    plan: &mut Plan,
+    plan: &mut IncarnationPlan,
     args: &PlanSigningArgs,
     stays_off: bool,
     env: &Env,
@@ -288,7 +288,7 @@ fn sign(
 }
 
 /// Writes the plan, and prints it with the next step.
-fn save(plan: &mut Plan, path: &Path, env: &Env) -> CommandResult {
+fn save(plan: &mut IncarnationPlan, path: &Path, env: &Env) -> CommandResult {
     plan.write(path)?;
     let next = if plan.needs_signature() { "recover sign" } else { "recover apply" };
     let next_steps = vec![shell::quorate(next).argument(path.display()).into()];
@@ -300,7 +300,7 @@ fn save(plan: &mut Plan, path: &Path, env: &Env) -> CommandResult {
 }
 
 fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
-    let plan = Plan::read(&args.plan)?;
+    let plan = IncarnationPlan::read(&args.plan)?;
     let result = incarnation::apply(&plan, args.log.as_deref(), &args.config)?;
     let next = shell::quorate("recover verify").argument(args.plan.display()).flag("--wait");
     env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
@@ -308,12 +308,12 @@ fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
 }
 
 async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
-    let plan = args.plan.as_deref().map(Plan::read).transpose()?;
+    let plan = args.plan.as_deref().map(IncarnationPlan::read).transpose()?;
     let session = env.session()?;
     let result = verified(&session, plan.as_ref(), args.wait.span()).await?;
     let is_planned = |slot: &&OpenSlot| {
         plan.iter()
-            .flat_map(Plan::abandons)
+            .flat_map(IncarnationPlan::abandons)
             .any(|it| it.proposal().cluster.as_str() == slot.cluster)
     };
     let slots = result.open_slots.iter().filter(|slot| !is_planned(slot));

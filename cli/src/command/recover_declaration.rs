@@ -10,7 +10,7 @@ use quorate_attest::proposal::Param;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::guide::recovery_plan::submit;
-use quorate_ops::incarnation::{self, Declare, Plan};
+use quorate_ops::incarnation::{self, Declare, IncarnationPlan};
 use quorate_ops::session::Session;
 use quorate_proto::shell;
 
@@ -75,7 +75,7 @@ impl DeclarationArgs {
     /// Adds the declarations to `plan`. Their proposer owns `key`, or else the context's identity.
     pub(super) fn add_to(
         &self,
-        plan: &mut Plan,
+        plan: &mut IncarnationPlan,
         reason: &str,
         key: Option<&Path>,
         env: &Env,
@@ -103,7 +103,7 @@ impl DeclarationArgs {
 
 /// Submits the plan's proposals, and waits up to `limit` for each declaration's outcome.
 pub(super) async fn open(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     session: &Session,
     limit: Option<Duration>,
     env: &Env,

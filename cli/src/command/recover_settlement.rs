@@ -11,7 +11,7 @@ use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::guide::recovery_plan::pinned;
-use quorate_ops::incarnation::{Known, Plan, agent_addresses};
+use quorate_ops::incarnation::{IncarnationPlan, Known, agent_addresses};
 use quorate_ops::settle::{self, Inquiry};
 use quorate_ops::signing::{Signer, guard};
 use quorate_proto::shell;
@@ -86,7 +86,7 @@ impl SettlementArgs {
     /// the one in `out`.
     pub(super) fn add_to(
         &self,
-        plan: &mut Plan,
+        plan: &mut IncarnationPlan,
         (logs, out): (&[PathBuf], &Path),
         (key, release): (Option<&Path>, &Release),
         env: &Env,

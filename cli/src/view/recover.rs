@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_attest::incarnation::Abort;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::Signed;
-use quorate_ops::incarnation::{Applied, Collection, OpenSlot, Plan, Report, Verified};
+use quorate_ops::incarnation::{Applied, Collection, IncarnationPlan, OpenSlot, Report, Verified};
 use serde::Serialize;
 
 use super::bundle::BundleView;
@@ -123,7 +123,7 @@ impl AbandonView {
 }
 
 impl PlanView {
-    pub(crate) fn of(plan: &Plan) -> Self {
+    pub(crate) fn of(plan: &IncarnationPlan) -> Self {
         let (statement, new, old) = (plan.incarnation(), plan.charter(), plan.previous_charter());
         let removed = old.coordinator.iter().filter(|key| !new.coordinator.contains(key));
         let added = new.coordinator.iter().filter(|key| !old.coordinator.contains(key));

@@ -16,7 +16,7 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Body, Command, Ledger, Machine};
-use quorate_ops::incarnation::{self, Collection, Declare, Plan};
+use quorate_ops::incarnation::{self, Collection, Declare, IncarnationPlan};
 use quorate_world::{CLUSTER, World, note_signer};
 
 use crate::seed::Seed;
@@ -50,7 +50,7 @@ fn add_newcomer(world: &mut World) {
 }
 
 /// Plans with a collection in which the agent of `older` reports the newcomer.
-fn plan(world: &World, older: &str) -> Plan {
+fn plan(world: &World, older: &str) -> IncarnationPlan {
     let (cluster, signer) = (CLUSTER.parse().expect("a cluster"), note_signer("agent", older));
     let fact = format!("roster {}", world.history.roster_index(&cluster));
     let report = signer.signed(Observe {
@@ -91,7 +91,7 @@ fn signed<S: Statement + Clone>(statement: &S) -> Signed<S> {
 
 /// Submits the plan to the new incarnation, and returns what its declaration then waits for, apart from
 /// the reports of the survivor's agent.
-fn waits(world: &World, plan: &Plan) -> Vec<String> {
+fn waits(world: &World, plan: &IncarnationPlan) -> Vec<String> {
     let added =
         [Leaf::Incarnation(signed(plan.incarnation())), Leaf::Charter(signed(plan.charter()))];
     let leaves = world.leaves.iter().cloned().chain(added.iter().map(Leaf::to_bytes));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_coordinator::storage::positions;
-use quorate_ops::incarnation::{self, Declare, Plan};
+use quorate_ops::incarnation::{self, Declare, IncarnationPlan};
 use quorate_tests::{binary, manual, ports};
 use serde_json::{Value, json};
 
@@ -114,7 +114,7 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
 #[test]
 fn a_plan_that_was_read_from_its_file_takes_a_new_declaration() {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/shared-hosts/recovery.plan");
-    let mut plan = Plan::read(&file).unwrap();
+    let mut plan = IncarnationPlan::read(&file).unwrap();
     let ben = || Ok("example.org/prod/operator/ben".parse().unwrap());
     let mut choices = Declare::default();
     incarnation::declare(&mut plan, &choices, "again", ben).unwrap();

@@ -12,7 +12,7 @@ use quorate_proto::pb::v1 as pb;
 use super::exit::Exit;
 use super::report::{Next, Report, StartView};
 use crate::failure::Failure;
-use crate::incarnation::{Applied, Collection, Plan, Verified};
+use crate::incarnation::{Applied, Collection, IncarnationPlan, Verified};
 use crate::session::{Options, Session};
 use crate::signing::{Signer, guard};
 
@@ -27,7 +27,7 @@ pub enum Output<'a> {
     Report(&'a Report),
     Start(&'a StartView),
     Collected(&'a Collection),
-    Plan(&'a Plan),
+    Plan(&'a IncarnationPlan),
     Applied(&'a Applied),
     Verified(&'a Verified),
 }

@@ -13,7 +13,7 @@ use super::confirm::{Danger, Question, confirm_ungated};
 use super::console::Console;
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::files;
-use crate::incarnation::{self, Plan, Verified};
+use crate::incarnation::{self, IncarnationPlan, Verified};
 use crate::proposal::bundle::Bundle;
 use crate::session::{Context, Session};
 use crate::signing::Signer;
@@ -39,14 +39,18 @@ pub fn pinned(console: &dyn Console) -> Result<Option<Charter>, Failure> {
 }
 
 /// Checks that the plan, which is saved at `path`, may be signed before anybody has read it.
-pub fn check_unread(plan: &Plan, path: &Path, console: &dyn Console) -> Result<(), Failure> {
+pub fn check_unread(
+    plan: &IncarnationPlan,
+    path: &Path,
+    console: &dyn Console,
+) -> Result<(), Failure> {
     let sign = shell::quorate("recover sign").argument(path.display());
     plan.check_unread(pinned(console)?.as_ref())
         .map_err(|it| it.help(format!("the plan is saved; read and sign it with `{sign}`")))
 }
 
 /// Builds the prompt before a signature, which the operator confirms with `name`.
-pub fn question(plan: &Plan, impact: Vec<String>, name: String) -> Question {
+pub fn question(plan: &IncarnationPlan, impact: Vec<String>, name: String) -> Question {
     Question {
         danger: Danger::Irreversible,
         cluster: name,
@@ -66,7 +70,11 @@ pub struct PlanSigner {
 
 impl Signing<'_> {
     /// Checks the key against `plan`, and prints the warnings for it.
-    pub fn prepare(&self, plan: &Plan, console: &dyn Console) -> Result<PlanSigner, Failure> {
+    pub fn prepare(
+        &self,
+        plan: &IncarnationPlan,
+        console: &dyn Console,
+    ) -> Result<PlanSigner, Failure> {
         let signer = Signer::of(self.key, &Context::of(&console.options())?)?;
         plan.check_signer(&signer)?;
         // Not the new charter: its keys come from the collections, which nobody has signed.
@@ -83,7 +91,7 @@ impl Signing<'_> {
 
 impl PlanSigner {
     /// Signs a plan that the operator has read and confirmed.
-    pub fn sign(&self, plan: &mut Plan, console: &dyn Console) -> Result<(), Failure> {
+    pub fn sign(&self, plan: &mut IncarnationPlan, console: &dyn Console) -> Result<(), Failure> {
         for declaration in plan.declarations() {
             confirm_ungated(declaration.proposal(), console)?;
         }
@@ -94,7 +102,7 @@ impl PlanSigner {
 /// Verifies the recovered log, and tries again for up to `limit` while the coordinators start.
 pub async fn verified(
     session: &Session,
-    plan: Option<&Plan>,
+    plan: Option<&IncarnationPlan>,
     limit: Option<Duration>,
 ) -> Result<Verified, Failure> {
     let began = Instant::now();
@@ -118,7 +126,7 @@ pub async fn verified(
 /// Ends the actions that were under way within `limit`, and opens the plan's declarations with their
 /// votes. Returns those that are still needed.
 pub async fn submit<'p>(
-    plan: &'p Plan,
+    plan: &'p IncarnationPlan,
     session: &Session,
     limit: Option<Duration>,
     console: &dyn Console,
@@ -154,7 +162,7 @@ pub async fn submit<'p>(
 
 /// Waits up to `limit` until the slots that the plan needs are free, and describes those that are not.
 async fn end_actions(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     session: &Session,
     limit: Duration,
     console: &dyn Console,

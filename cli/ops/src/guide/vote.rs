@@ -266,7 +266,7 @@ pub(super) async fn withdraw(
     console: &dyn Console,
 ) -> Result<(), Failure> {
     let (origin, epoch, id) = (proposal.origin.clone(), proposal.epoch, proposal.id());
-    let note = signer.try_sign(Veto { origin, epoch, proposal: id, reason })?.to_bytes();
+    let note = signer.sign(Veto { origin, epoch, proposal: id, reason })?.to_bytes();
     let request = pb::VetoProposalRequest { note, request_id: request_id(), validate_only: false };
     if let Err(why) = session.client.veto_proposal(request).await {
         console.explain(&format!("warning: cannot withdraw {}: {why}", short(&id.to_string())));

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::collect::when_released;
 use super::collection::Log;
 use super::host::{Host, refused};
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::roster::Reports;
 use crate::failure::Failure;
 
@@ -40,7 +40,11 @@ pub struct Applied {
 /// # Errors
 /// Signatures are missing, the plan does not name this host's suspension, a quorum of the old
 /// coordinators answers, or the disk failed.
-pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, Failure> {
+pub fn apply(
+    plan: &IncarnationPlan,
+    log: Option<&Path>,
+    config: &Path,
+) -> Result<Applied, Failure> {
     let host = Host::open(config, false)?;
     apply_to(&host, plan, log, &|| {
         suspended::hears_old_quorum(&host.config, plan.previous_charter())
@@ -49,7 +53,7 @@ pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, 
 
 pub(super) fn apply_to(
     host: &Host,
-    plan: &Plan,
+    plan: &IncarnationPlan,
     log: Option<&Path>,
     hears_old_quorum: &dyn Fn() -> bool,
 ) -> Result<Applied, Failure> {
@@ -85,7 +89,7 @@ pub(super) fn install(host: &Host, signed: &Signed<IncarnationStatement>) -> Res
 }
 
 /// Checks that the operators signed the plan for this key and this very suspension.
-fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
+fn check(plan: &IncarnationPlan, host: &Host) -> Result<(), Failure> {
     let (id, missing) = (host.config.id, plan.missing_signatures());
     if missing > 0 {
         let unit = if plan.charter().has_parties() { "party(ies)" } else { "operator(s)" };
@@ -117,7 +121,7 @@ fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
 }
 
 fn commit(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     host: &Host,
     log: &Path,
     hears_old_quorum: &dyn Fn() -> bool,

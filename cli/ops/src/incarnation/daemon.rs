@@ -13,7 +13,7 @@ use quorate_proto::boot_wait::{HostFile, HostState};
 
 use super::collection::{self, Collection};
 use super::host::{Host, refused};
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::{abort, apply, collect};
 use crate::failure::Failure;
 use crate::names::last;
@@ -87,7 +87,9 @@ impl RecoverySteps for Steps {
         log: Option<&Path>,
         hears_old_quorum: &dyn Fn() -> bool,
     ) -> Result<(), String> {
-        self.on_host(|host| apply::apply_to(host, &Plan::read(plan)?, log, hears_old_quorum))
+        self.on_host(|host| {
+            apply::apply_to(host, &IncarnationPlan::read(plan)?, log, hears_old_quorum)
+        })
     }
 
     fn abort(&self) -> Result<(), String> {

@@ -16,7 +16,7 @@ use quorate_node::systems;
 use super::forecast::Forecast;
 use super::host::refused;
 use super::obstacles;
-use super::plan_file::{DeclarationInputs, Plan};
+use super::plan_file::{DeclarationInputs, IncarnationPlan};
 use super::report::Obstacle;
 use super::survivors::{self, Fate};
 use crate::failure::Failure;
@@ -50,7 +50,7 @@ pub struct Declare {
 /// # Errors
 /// The choices fit no cluster, or a declaration is invalid or would be refused.
 pub fn declare(
-    plan: &mut Plan,
+    plan: &mut IncarnationPlan,
     choices: &Declare,
     reason: &str,
     proposer: impl FnOnce() -> Result<KeyName, Failure>,
@@ -62,7 +62,7 @@ pub fn declare(
     let mut forecast = Forecast::new(plan, &kept.ledger)?;
     let waits = end_actions(&mut forecast, plan)?;
     let survivors = survivors::choose(plan, choices, (&kept.ledger, forecast.ledger()))?;
-    let awaits_lost = |plan: &Plan| -> Vec<ClusterId> {
+    let awaits_lost = |plan: &IncarnationPlan| -> Vec<ClusterId> {
         let clusters = kept.ledger.all_running().map(|(cluster, _)| cluster);
         clusters.filter(|cluster| needs_abandon(plan, &kept.ledger, cluster)).cloned().collect()
     };
@@ -123,7 +123,11 @@ fn check_param(param: &Param) -> Result<(), Failure> {
 }
 
 /// Completes `request` from the plan and the kept log, and builds its declaration.
-fn build(mut request: Request, plan: &Plan, kept: &DeclarationInputs) -> Result<Bundle, Failure> {
+fn build(
+    mut request: Request,
+    plan: &IncarnationPlan,
+    kept: &DeclarationInputs,
+) -> Result<Bundle, Failure> {
     let cluster = request.cluster.clone();
     let members = plan.charter().members(&cluster).map(|line| &line.member);
     request.stopped =
@@ -141,7 +145,7 @@ fn build(mut request: Request, plan: &Plan, kept: &DeclarationInputs) -> Result<
 
 /// Frees every slot in the forecast by an abandon, which grants less than an executor's report would.
 /// Returns the waits of those that the plan may hold.
-fn end_actions(forecast: &mut Forecast, plan: &Plan) -> Result<Vec<Obstacle>, Failure> {
+fn end_actions(forecast: &mut Forecast, plan: &IncarnationPlan) -> Result<Vec<Obstacle>, Failure> {
     let before = forecast.ledger().clone();
     let (mut obstacles, reason) = (Vec::new(), Sentence::none());
     let Some(anyone) = plan.charter().operator.first() else { return Ok(obstacles) };
@@ -165,7 +169,7 @@ fn end_actions(forecast: &mut Forecast, plan: &Plan) -> Result<Vec<Obstacle>, Fa
 
 /// Returns whether the action in the slot of `cluster` cannot end by reports: it waits for an executor
 /// that is attested to be off, or for a rollback, which no other incarnation can order.
-fn needs_abandon(plan: &Plan, ledger: &Ledger, cluster: &ClusterId) -> bool {
+fn needs_abandon(plan: &IncarnationPlan, ledger: &Ledger, cluster: &ClusterId) -> bool {
     let is_stuck = ledger.slot(cluster).is_some_and(|slot| {
         slot.is_rollback_due() || slot.awaited.iter().any(|agent| plan.is_powered_off(agent))
     });
@@ -173,7 +177,7 @@ fn needs_abandon(plan: &Plan, ledger: &Ledger, cluster: &ClusterId) -> bool {
 }
 
 fn abandon(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     ledger: &Ledger,
     cluster: &ClusterId,
     (proposer, reason, valid_for): (&KeyName, &Sentence, Duration),
@@ -205,7 +209,7 @@ mod tests {
     use crate::proposal::last_known::LastKnown;
 
     /// Returns the plan that continues the log of `world`, which has no declaration yet.
-    fn plan(world: &World) -> Plan {
+    fn plan(world: &World) -> IncarnationPlan {
         let [Leaf::Incarnation(incarnation), Leaf::Charter(charter)] =
             world.incarnation(Incarnation::new(2).unwrap(), world.next_charter())
         else {
@@ -214,7 +218,7 @@ mod tests {
         let report = r#"{"source": "collection", "certifiedMs": 0, "lostEntries": 0, "lost": [],
             "openProposals": 0, "tombstones": [], "openSlots": [], "warnings": []}"#;
         let (previous, report) = (world.history.charter(), serde_json::from_str(report).unwrap());
-        Plan::new(incarnation.statement, charter.statement, previous.clone(), report)
+        IncarnationPlan::new(incarnation.statement, charter.statement, previous.clone(), report)
     }
 
     /// Returns the log of `world` with readings: the member, its position, and the last decision that it joined.

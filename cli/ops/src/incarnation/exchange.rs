@@ -15,7 +15,7 @@ use quorate_proto::boot_wait::{HostFile, HostState};
 
 use super::collection::{self, Collection, Log};
 use super::host::refused;
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::session::{Options, Session};
 
@@ -30,7 +30,7 @@ pub struct Exchange {
     /// The collections, without those of a replaced incarnation.
     pub collections: Vec<PathBuf>,
     /// The plan, unless a collection shows that its incarnation has run.
-    pub plan: Option<Plan>,
+    pub plan: Option<IncarnationPlan>,
     outdated: Vec<PathBuf>,
     /// The refusal of files that may be of two recoveries of one log.
     doubt: Option<Failure>,
@@ -44,9 +44,9 @@ impl Exchange {
     ///
     /// # Errors
     /// It is damaged, as it is while it is being copied.
-    pub fn read_plan(directory: &Path) -> Result<Option<Plan>, Failure> {
+    pub fn read_plan(directory: &Path) -> Result<Option<IncarnationPlan>, Failure> {
         let path = directory.join(Self::PLAN);
-        let read = path.exists().then(|| Plan::read(&path)).transpose();
+        let read = path.exists().then(|| IncarnationPlan::read(&path)).transpose();
         read.map_err(|it| it.help("copy it again, or move it away if it is of an earlier recovery"))
     }
 
@@ -65,7 +65,8 @@ impl Exchange {
             .collect();
         found.sort_by(|one, other| one.0.cmp(&other.0));
         let path = directory.join(Self::PLAN);
-        let mut exchange = Self::sort(&found, &path, plan.as_ref().map(Plan::incarnation));
+        let mut exchange =
+            Self::sort(&found, &path, plan.as_ref().map(IncarnationPlan::incarnation));
         exchange.plan = plan.filter(|_| !exchange.outdated.contains(&path));
         Ok(exchange)
     }
@@ -220,7 +221,7 @@ impl SurvivingHost {
     }
 
     /// Returns whether `plan` is signed, and names the host's present suspension.
-    pub fn can_apply(&self, plan: &Plan) -> bool {
+    pub fn can_apply(&self, plan: &IncarnationPlan) -> bool {
         let record = HostFile::new(&self.config.data_dir).read().ok().flatten();
         let record = record.filter(|it| matches!(it.state, HostState::Suspended));
         plan.missing_signatures() == 0
@@ -228,7 +229,7 @@ impl SurvivingHost {
     }
 
     /// Returns whether `plan` is the newest that was applied here.
-    pub fn has_applied(&self, plan: &Plan) -> bool {
+    pub fn has_applied(&self, plan: &IncarnationPlan) -> bool {
         let committed = recovered::incarnation(&self.config).ok().flatten();
         committed.is_some_and(|signed| signed.statement == *plan.incarnation())
     }

@@ -6,7 +6,7 @@ use quorate_attest::charter::Charter;
 use quorate_platform::key_file;
 use quorate_proto::client::Client;
 
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::report::Report;
 use crate::failure::Failure;
 use crate::proposal::bundle::Bundle;
@@ -45,7 +45,7 @@ impl Drop for Fetched {
     }
 }
 
-impl Plan {
+impl IncarnationPlan {
     /// Checks another operator's plan against the logs in `collections`, and takes from them the report
     /// and the readings, which no signature covers.
     pub(crate) fn check_against(

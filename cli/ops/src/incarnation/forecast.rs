@@ -11,7 +11,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Body, Command, Ledger, Machine, Outcome, Rejection};
 
 use super::host::refused;
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use crate::clock;
 use crate::failure::{Failure, chain};
 
@@ -22,7 +22,7 @@ pub(super) struct Forecast {
 }
 
 /// Returns the two leaves that `plan` adds, as if every operator had signed.
-pub(super) fn new_leaves(plan: &Plan) -> [Leaf; 2] {
+pub(super) fn new_leaves(plan: &IncarnationPlan) -> [Leaf; 2] {
     // The settlement may have changed the operators.
     let lines = [placeholders(plan.charter()), placeholders(plan.previous_charter())].concat();
     [
@@ -43,7 +43,7 @@ fn placeholders(charter: &Charter) -> Vec<SignatureLine> {
 
 impl Forecast {
     /// Applies `plan` to the `kept` ledger.
-    pub(super) fn new(plan: &Plan, kept: &Ledger) -> Result<Self, Failure> {
+    pub(super) fn new(plan: &IncarnationPlan, kept: &Ledger) -> Result<Self, Failure> {
         let invalid = |why: String| refused(format!("the kept log refuses the plan: {why}"));
         let mut ledger = kept.clone();
         for leaf in new_leaves(plan) {

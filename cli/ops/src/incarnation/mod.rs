@@ -1,9 +1,9 @@
 //! Recovery from the loss of the coordinators' own quorum, by a new incarnation of the log.
 //!
 //! [`collect`] suspends a surviving host and copies its certified log. [`plan`] chooses the longest
-//! one, the operators [sign](Plan::sign) the plan, and [`apply`] replaces each survivor's store.
+//! one, the operators [sign](IncarnationPlan::sign) the plan, and [`apply`] replaces each survivor's store.
 //! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] needs a coordinator.
-//! [`Plan::settle`] adds what agents have verified beyond the kept log.
+//! [`IncarnationPlan::settle`] adds what agents have verified beyond the kept log.
 //! On shared hosts, [`declare`] adds the declaration of the lost members to the plan, with the
 //! overrides and abandons that it needs; [`end_actions`] and [`open_declaration`] submit them.
 //!
@@ -40,7 +40,7 @@ pub use self::exchange::{Exchange, SurvivingHost};
 pub(crate) use self::fetched::{Fetched, collection_name};
 pub use self::host::is_suspended;
 pub use self::plan::{history, plan};
-pub use self::plan_file::Plan;
+pub use self::plan_file::IncarnationPlan;
 pub use self::report::{Obstacle, OpenSlot, Report};
 pub use self::settled::Known;
 pub use self::submit::{end_actions, open_declaration};

@@ -17,7 +17,7 @@ use quorate_core::Ledger;
 use super::collection::{Collection, Log};
 use super::forecast::new_leaves;
 use super::host::refused;
-use super::plan_file::{DeclarationInputs, Plan, successor};
+use super::plan_file::{DeclarationInputs, IncarnationPlan, successor};
 use super::report::Report;
 use super::roster::Reports;
 use crate::failure::{Failure, chain};
@@ -31,7 +31,11 @@ use crate::signing;
 /// # Errors
 /// A file does not verify or lacks the `pinned` charter, the logs contradict each other, or there is
 /// no survivor.
-pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result<Plan, Failure> {
+pub fn plan(
+    files: &[PathBuf],
+    reason: &str,
+    pinned: Option<&Charter>,
+) -> Result<IncarnationPlan, Failure> {
     let reason = signing::reason("--reason", reason)?;
     let (mut logs, mut ledgers) = (Vec::new(), BTreeMap::new());
     for path in files {
@@ -82,7 +86,7 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
             pinned.epoch
         ));
     }
-    let mut plan = Plan::new(incarnation, charter, history.charter().clone(), report);
+    let mut plan = IncarnationPlan::new(incarnation, charter, history.charter().clone(), report);
     if *plan.charter() != plain {
         plan.roster_reports = notes;
     }
@@ -182,7 +186,7 @@ fn next_origin(history: &History, reason: &Sentence) -> Result<Origin, Failure> 
 ///
 /// # Errors
 /// The file `log` does not hold the log that the plan keeps.
-pub fn history(plan: &Plan, log: &Path) -> Result<History, Failure> {
+pub fn history(plan: &IncarnationPlan, log: &Path) -> Result<History, Failure> {
     let mut history = Log::read(log)?.export.history;
     for leaf in new_leaves(plan) {
         let appended = history.append(&leaf, Signatures::Trust);

@@ -42,7 +42,7 @@ const BYTES_MAX: u64 = 16 << 20;
 /// A plan whose charter differs from the previous one only as `successor` and its settlement allow, and whose
 /// signatures are valid. It may have too few.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct IncarnationPlan {
     pub(super) incarnation: Signed<IncarnationStatement>,
     pub(super) charter: Signed<Charter>,
     previous: Charter,
@@ -113,7 +113,7 @@ pub(super) fn successor(
     })
 }
 
-impl Plan {
+impl IncarnationPlan {
     pub(super) fn new(
         incarnation: IncarnationStatement,
         charter: Charter,
@@ -289,7 +289,7 @@ impl Plan {
         self.check_number(guard, release)?;
         let signed = guard.sign_incarnation(signer.inner(), self.incarnation().clone(), release);
         let signed = signed.map_err(conflict)?;
-        self.add(&signed, &signer.try_sign(self.charter().clone())?);
+        self.add(&signed, &signer.sign(self.charter().clone())?);
         // A key that the settlement replaces only counts for the kept charter.
         if self.charter().operator.iter().all(|it| it.key != *signer.vkey()) {
             return Ok(());

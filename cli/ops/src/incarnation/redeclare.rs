@@ -7,7 +7,7 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::proposal::{FORMER_PARAM, Param};
 
 use super::declare::Declare;
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::survivors::{self, Fate};
 use crate::failure::Failure;
 use crate::proposal::bundle::{self, Bundle, Request};
@@ -18,7 +18,7 @@ const UNTRIED: &str = "the declarations were made without the kept log, and have
 
 /// Replaces the declarations of `plan`, as [`super::declare`] describes.
 pub(super) fn declare(
-    plan: &mut Plan,
+    plan: &mut IncarnationPlan,
     choices: &Declare,
     reason: &str,
     proposer: impl FnOnce() -> Result<KeyName, Failure>,
@@ -59,19 +59,22 @@ pub(super) fn declare(
     Ok(())
 }
 
-fn declaration_of<'a>(plan: &'a Plan, cluster: &ClusterId) -> Option<&'a Bundle> {
+fn declaration_of<'a>(plan: &'a IncarnationPlan, cluster: &ClusterId) -> Option<&'a Bundle> {
     plan.declarations.iter().find(|bundle| bundle.proposal().cluster == *cluster)
 }
 
 /// Returns whether the plan already names `member` as a survivor that its cluster has left behind.
-fn is_second_choice(plan: &Plan, cluster: &ClusterId, member: &MemberId) -> bool {
+fn is_second_choice(plan: &IncarnationPlan, cluster: &ClusterId, member: &MemberId) -> bool {
     declaration_of(plan, cluster).is_some_and(|bundle| {
         let mut survivors = bundle.proposal().params("survivor");
         bundle.is_left_behind() && survivors.any(|it| it.value.as_str() == member.as_str())
     })
 }
 
-fn choose(plan: &Plan, choices: &Declare) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
+fn choose(
+    plan: &IncarnationPlan,
+    choices: &Declare,
+) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
     let old = plan.previous_charter();
     let kept: Vec<u64> = plan.charter().node_ids().collect();
     let lost: Vec<u64> = old.node_ids().filter(|id| !kept.contains(id)).collect();

@@ -60,5 +60,5 @@ fn order(
         return Err(Failure::unverified(format!("coordinator {coordinator} names no valid nonce"))
             .help("run the steps of `quorate recover --help` on its host"));
     };
-    Ok(signer.try_sign(HostOrder { origin, coordinator, action, nonce })?.to_bytes())
+    Ok(signer.sign(HostOrder { origin, coordinator, action, nonce })?.to_bytes())
 }

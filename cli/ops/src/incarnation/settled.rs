@@ -18,7 +18,7 @@ use quorate_node::voter::vote::{Guard, GuardError};
 
 use super::collection::Log;
 use super::host::refused;
-use super::plan_file::{Plan, conflict};
+use super::plan_file::{IncarnationPlan, conflict};
 use crate::failure::{Failure, chain};
 use crate::settle::{AgentSurvey, Listing, members};
 
@@ -29,11 +29,11 @@ pub struct Known {
     pub survey: AgentSurvey,
     /// The planner's pinned charter.
     pub pinned: Option<Charter>,
-    /// The highest incarnation that an operator knows, such as [`Plan::highest_signed`].
+    /// The highest incarnation that an operator knows, such as [`IncarnationPlan::highest_signed`].
     pub incarnation: Option<Incarnation>,
 }
 
-impl Plan {
+impl IncarnationPlan {
     /// Returns the agents on the shared hosts that a survivor's plan gives up. A plan from a backup
     /// has none, because any agent may know much more than its log.
     pub fn lost_agents(&self) -> Vec<KeyName> {

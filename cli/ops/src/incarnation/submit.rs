@@ -8,7 +8,7 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Action, AgentState, ClusterStatus, GetStatusRequest};
 
 use super::host::refused;
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::survivors::Fate;
 use crate::failure::Failure;
 use crate::names::last;
@@ -21,7 +21,7 @@ use crate::session::Session;
 /// # Errors
 /// The caller is not the plan's proposer, or the coordinators refuse.
 pub async fn end_actions(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     session: &Session,
 ) -> Result<BTreeMap<String, String>, Failure> {
     let mut held = BTreeMap::new();
@@ -70,7 +70,7 @@ pub async fn end_actions(
 /// # Errors
 /// A host that the operators attested to be off has returned, or as [`Bundle::submit`].
 pub async fn open_declaration(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     bundle: &Bundle,
     session: &Session,
 ) -> Result<bool, Failure> {
@@ -97,7 +97,7 @@ pub async fn open_declaration(
 /// Refuses while an agent on a host that is attested to be off follows the new log and does not keep its member stopped.
 /// Its gate is open until the declaration is decided.
 async fn check_hosts_are_off(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     bundle: &Bundle,
     cluster: &ClusterStatus,
     session: &Session,
@@ -135,7 +135,10 @@ async fn clusters(session: &Session) -> Result<Vec<ClusterStatus>, Failure> {
 }
 
 /// Returns the action in the slot with its token, if it was under way at the loss.
-fn old_action<'c>(plan: &Plan, cluster: &'c ClusterStatus) -> Option<(&'c str, &'c Action)> {
+fn old_action<'c>(
+    plan: &IncarnationPlan,
+    cluster: &'c ClusterStatus,
+) -> Option<(&'c str, &'c Action)> {
     let action = cluster.action.as_ref()?;
     let token = action.decision.as_ref()?.token.as_str();
     let mut slots = plan.report().open_slots.iter();

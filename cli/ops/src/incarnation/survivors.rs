@@ -6,7 +6,7 @@ use quorate_attest::remediation::Kind;
 use quorate_core::Ledger;
 
 use super::declare::Declare;
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use crate::failure::Failure;
 use crate::proposal::bundle;
 
@@ -21,7 +21,7 @@ pub(super) enum Fate {
     Unknown,
 }
 
-impl Plan {
+impl IncarnationPlan {
     pub(super) fn fate_of(&self, cluster: &ClusterId, member: &MemberId) -> Fate {
         let (old, new) = (self.previous_charter(), self.charter());
         let agents = || new.agents(cluster).filter(|line| line.member == *member);
@@ -41,7 +41,7 @@ impl Plan {
 /// Returns each cluster that needs a declaration, with its survivor. `after` is the ledger once the
 /// actions that were under way have ended, and `kept` the one before the plan.
 pub(super) fn choose(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     choices: &Declare,
     (kept, after): (&Ledger, &Ledger),
 ) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
@@ -53,7 +53,7 @@ pub(super) fn choose(
 
 /// Like [`choose`], given each cluster's `default` survivor and the members that cannot be one.
 pub(super) fn choose_by(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     choices: &Declare,
     default: impl Fn(&ClusterId) -> Option<MemberId>,
     is_dead: impl Fn(&ClusterId, &MemberId) -> bool,
@@ -98,7 +98,7 @@ pub(super) fn choose_by(
 
 /// Returns the only member on a kept host that can survive, if the cluster needs a declaration.
 fn default(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     cluster: &ClusterId,
     (kept, after): (&Ledger, &Ledger),
 ) -> Option<MemberId> {
@@ -123,7 +123,7 @@ fn default(
 }
 
 fn check(
-    plan: &Plan,
+    plan: &IncarnationPlan,
     cluster: &ClusterId,
     member: &MemberId,
     is_dead: bool,

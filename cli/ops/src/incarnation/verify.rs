@@ -7,7 +7,7 @@ use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_coordinator::storage::replay::Replay;
 use serde::Serialize;
 
-use super::plan_file::Plan;
+use super::plan_file::IncarnationPlan;
 use super::report::{OpenSlot, tombstones};
 use crate::failure::{Failure, chain};
 use crate::session::Session;
@@ -46,7 +46,10 @@ pub struct Verified {
 ///
 /// # Errors
 /// No coordinator answers, or one of these checks fails.
-pub async fn verify(session: &Session, plan: Option<&Plan>) -> Result<Verified, Failure> {
+pub async fn verify(
+    session: &Session,
+    plan: Option<&IncarnationPlan>,
+) -> Result<Verified, Failure> {
     let pinned = session.context.charter.as_deref().map(files::read_charter).transpose()?;
     let mut unseen = pinned.as_ref().map(|charter| charter.id());
     let (mut replay, mut newest) = (Replay::new(Root::OwnCharter), None);

@@ -192,7 +192,7 @@ fn sign(directory: &Path, request: &Request) -> Result<Vec<u8>, Failure> {
     for (role, keys) in request.keys() {
         let path = directory.join(role.as_str()).join(key_name(role));
         if role == Role::Operator {
-            lines.extend(Signer::open(&path)?.try_sign(request.clone())?.lines);
+            lines.extend(Signer::open(&path)?.sign(request.clone())?.lines);
         } else {
             let signer = NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?);
             lines.push(signer.sign(request));

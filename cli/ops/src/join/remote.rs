@@ -123,7 +123,7 @@ pub async fn enrol(
         expires: clock::in_span(ENROL_WITHIN)?,
         nonce: signing::nonce()?,
     };
-    let note = signer.try_sign(act)?.to_bytes();
+    let note = signer.sign(act)?.to_bytes();
     let request = SubmitActRequest { note, validate_only: false, request_id: request_id() };
     session.client.submit_act(request).await?;
     Ok(())

@@ -74,7 +74,7 @@ impl Grant {
 }
 
 fn approve(grant: &Grant, request: &Request, signer: &Signer) -> Result<String, Failure> {
-    let note = signer.try_sign(Approval::of(request, grant))?.to_bytes();
+    let note = signer.sign(Approval::of(request, grant))?.to_bytes();
     Ok(String::from_utf8_lossy(&note).into_owned())
 }
 

@@ -73,7 +73,7 @@ impl Overrides {
 
     pub(super) fn sign(&mut self, signer: &Signer) -> Result<(), Failure> {
         for own in &mut self.0 {
-            let signed = signer.try_sign(own.statement.clone())?;
+            let signed = signer.sign(own.statement.clone())?;
             join(own, &signed);
         }
         Ok(())

@@ -150,7 +150,7 @@ mod tests {
         let key = Box::new(AgentKey { socket: folder.path().join("missing"), key });
         let signer = Signer { key, path: folder.path().join("key.pem"), is_in_agent: true };
         let permit = HostPermit::new(World::new().origin(), Nonce::from_bytes([1; 16]), false);
-        let failure = signer.try_sign(permit).unwrap_err();
+        let failure = signer.sign(permit).unwrap_err();
         assert_eq!(failure.reason, "SSH_AGENT_FAILED");
         assert_eq!(failure.help.as_deref(), Some("check SSH_AUTH_SOCK with `ssh-add -l`"));
     }

@@ -106,7 +106,7 @@ pub(super) async fn advance(
     };
     question.settle_for_network(&args.confirmation.confirm, env)?;
     for key in keys.iter().map(|key| Some(key.as_path())).chain(keys.is_empty().then_some(None)) {
-        lines.extend(Signer::of(key, &env.context()?)?.try_sign(next.clone())?.lines);
+        lines.extend(Signer::of(key, &env.context()?)?.sign(next.clone())?.lines);
     }
     lines.sort_by(|one, other| one.name.cmp(&other.name));
     lines.dedup_by(|one, other| one.name == other.name);

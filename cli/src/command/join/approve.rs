@@ -322,7 +322,7 @@ fn founding(args: &GrantArgs, env: &Env) -> Result<Signed<Charter>, Failure> {
             let message = format!("the notes sign another charter than {}", draft.display());
             return Err(Failure::unverified(message).help("have the operators sign that file"));
         }
-        let own = Signer::open(key)?.try_sign(signed.statement)?;
+        let own = Signer::open(key)?.sign(signed.statement)?;
         signed = Signed::new(own.statement, [signed.lines, own.lines].concat());
     } else if tls::has_pins(&signed.statement) {
         return Err(Failure::usage(

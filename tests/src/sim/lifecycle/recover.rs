@@ -12,7 +12,7 @@ use quorate_node::log::trust::Testimony;
 use quorate_node::voter::vote::Guard;
 use quorate_ops::audit;
 use quorate_ops::failure::Failure;
-use quorate_ops::incarnation::{self, Collect, Known, Plan};
+use quorate_ops::incarnation::{self, Collect, IncarnationPlan, Known};
 use quorate_ops::settle::{self, AgentSurvey};
 use quorate_ops::signing::Signer;
 use quorate_platform::key_file;
@@ -219,7 +219,7 @@ impl Operators {
         files: &[PathBuf],
         heard: &[Rc<Host>],
         release: &Release,
-    ) -> Result<Plan, Failure> {
+    ) -> Result<IncarnationPlan, Failure> {
         let world = &self.world;
         let mut signers = Vec::new();
         for label in SIGNERS {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::id::Digest;
-use quorate_ops::incarnation::{Plan, remote};
+use quorate_ops::incarnation::{IncarnationPlan, remote};
 use quorate_ops::session::{self, Session};
 use quorate_ops::signing::Signer;
 use quorate_proto::client::{CallError, Client, grant_topic};
@@ -64,7 +64,7 @@ impl Caller {
     }
 
     fn submit(&self, order: &HostOrder) -> Result<(), CallError> {
-        let note = self.signer.try_sign(order.clone()).expect("a signature").to_bytes();
+        let note = self.signer.sign(order.clone()).expect("a signature").to_bytes();
         self.run(self.client.submit_host_order(1, note))
     }
 
@@ -77,7 +77,7 @@ impl Caller {
 
     fn apply(&self, site: &Site, id: u64, source: u64) -> Result<(), CallError> {
         let path = site.0.root.join("plan");
-        let origin = Plan::read(&path).expect("a plan").incarnation().origin.to_string();
+        let origin = IncarnationPlan::read(&path).expect("a plan").incarnation().origin.to_string();
         self.run(self.client.apply_plan(id, fs::read(path).expect("a plan"), origin, source))
     }
 }
@@ -176,7 +176,7 @@ fn an_order_counts_once_without_a_quorum_and_the_collection_waits_for_the_agent(
     let order = ana.order(HostAction::Suspend);
     refused(ana.submit(&HostOrder { coordinator: 2, ..order.clone() }), "another host");
     let by_agent = Signer::open(&site.0.root.join("agent-n1/vote.pem")).expect("a key");
-    let by_agent = by_agent.try_sign(order.clone()).expect("a signature").to_bytes();
+    let by_agent = by_agent.sign(order.clone()).expect("a signature").to_bytes();
     refused(ana.run(ana.client.submit_host_order(1, by_agent)), "`order`");
     ana.submit(&order).expect("a suspension");
     ana.submit(&order).expect("a repeat");

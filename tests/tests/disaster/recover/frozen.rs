@@ -7,7 +7,7 @@ use quorate_attest::charter::{Charter, Version};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_ops::amendment;
-use quorate_ops::incarnation::{self, Declare, Known, Plan};
+use quorate_ops::incarnation::{self, Declare, IncarnationPlan, Known};
 use serde_json::Value;
 
 fn fixture(name: &str) -> PathBuf {
@@ -15,9 +15,11 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// Reads a plan, and checks that writing it changes only the name of the format.
-fn read(name: &str) -> Plan {
-    let (mut plan, folder) =
-        (Plan::read(&fixture(name)).expect("the plan"), tempfile::tempdir().expect("a directory"));
+fn read(name: &str) -> IncarnationPlan {
+    let (mut plan, folder) = (
+        IncarnationPlan::read(&fixture(name)).expect("the plan"),
+        tempfile::tempdir().expect("a directory"),
+    );
     let copy = folder.path().join("copy");
     plan.write(&copy).expect("it is written");
     assert_eq!(
@@ -89,7 +91,7 @@ fn an_older_plan_is_written_in_the_newest_format_with_its_whole_report() {
     let json = |path: &Path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
     for (name, copy) in [("../recovery/plan", "first"), ("report.plan", "second")] {
         let (mut stored, copy) = (json(&fixture(name)), folder.path().join(copy));
-        Plan::read(&fixture(name)).unwrap().write(&copy).unwrap();
+        IncarnationPlan::read(&fixture(name)).unwrap().write(&copy).unwrap();
         stored["format"] = "quorate-recovery-plan/v3".into();
         stored["report"]["restored"] = (stored["report"]["restored"] == true).into();
         assert_eq!(json(&copy), stored);
@@ -116,7 +118,7 @@ fn a_plan_must_keep_a_rotated_operator_key_and_show_it_to_signers() {
 }
 
 /// Returns a plan whose settlement gives n3 a new host, without a coordinator.
-fn plan_with_n3_moved() -> Plan {
+fn plan_with_n3_moved() -> IncarnationPlan {
     let files = [fixture("collection")];
     let mut plan = incarnation::plan(&files, "quorum lost", None).expect("a plan");
     let mut pinned = amendment::next(plan.previous_charter()).expect("a charter");
@@ -131,7 +133,7 @@ fn plan_with_n3_moved() -> Plan {
     plan
 }
 
-fn declare(plan: &mut Plan, survivor: Option<&str>) {
+fn declare(plan: &mut IncarnationPlan, survivor: Option<&str>) {
     let mut choices = Declare::default();
     choices.survivor = survivor.map(|it| it.parse().expect("a member"));
     let ana = || Ok("example.org/prod/operator/ana".parse().expect("a name"));
@@ -148,13 +150,13 @@ fn a_member_that_has_moved_is_not_presumed_lost_with_its_former_host() {
 #[test]
 fn a_plan_that_is_declared_again_from_its_file_keeps_the_former_hosts() {
     let (mut plan, folder) = (plan_with_n3_moved(), tempfile::tempdir().unwrap());
-    let former = |plan: &Plan| {
+    let former = |plan: &IncarnationPlan| {
         Vec::from_iter(plan.declarations()[0].proposal().params("former").map(|it| it.to_string()))
     };
     declare(&mut plan, Some("n2"));
     assert_eq!(former(&plan).len(), 1);
     plan.write(&folder.path().join("plan")).unwrap();
-    let mut again = Plan::read(&folder.path().join("plan")).unwrap();
+    let mut again = IncarnationPlan::read(&folder.path().join("plan")).unwrap();
     declare(&mut again, Some("n2"));
     assert_ne!(again.declarations()[0].proposal().id(), plan.declarations()[0].proposal().id());
     assert_eq!(former(&again), former(&plan));

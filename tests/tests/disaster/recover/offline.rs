@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use quorate_ops::incarnation::Plan;
+use quorate_ops::incarnation::IncarnationPlan;
 use quorate_tests::working_copy::WorkingCopy;
 use serde_json::json;
 
@@ -239,11 +239,14 @@ fn the_frozen_collection_plan_and_abort_are_read() {
     }
     // A new plan raises the rules, so it is another plan, and the frozen one keeps its signature.
     console.fails(0, "recover plan @collection --out @plan", 1, "not overwritten");
-    let frozen = Plan::read(&console.path("plan")).expect("the frozen plan");
+    let frozen = IncarnationPlan::read(&console.path("plan")).expect("the frozen plan");
     let planned = console.json("recover plan @collection --out @new");
     assert_eq!(planned["origin"], frozen.incarnation().origin.to_string());
     console.text_as(1, &console.sign_line("plan"));
-    assert_eq!(Plan::read(&console.path("plan")).expect("the plan").missing_signatures(), 0);
+    assert_eq!(
+        IncarnationPlan::read(&console.path("plan")).expect("the plan").missing_signatures(),
+        0
+    );
     console.collect(2);
     console.json("recover plan @c2 --out @next");
     console.fails(1, &console.sign_line("next"), REFUSED, "WOULD_EQUIVOCATE");
@@ -257,7 +260,7 @@ fn a_stored_plan_that_keeps_its_old_rules_is_applied() {
     let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery/plan");
     fs::copy(frozen, console.path("plan")).expect("a copy");
     console.text_as(1, &console.sign_line("plan"));
-    let plan = Plan::read(&console.path("plan")).expect("the plan");
+    let plan = IncarnationPlan::read(&console.path("plan")).expect("the plan");
     assert!(plan.charter().is_upgrade_pending());
 
     // The survivor is suspended as it was when the plan was made.

@@ -2,7 +2,7 @@
 
 use quorate_attest::proposal::Proposal;
 
-use crate::incarnation::Plan;
+use crate::incarnation::IncarnationPlan;
 use crate::proposal::former;
 
 /// The hosts that one signature speaks for. No host is in both lists.
@@ -25,7 +25,7 @@ impl Attested {
         Self::split(former::attested(proposal), former::staying_off(proposal))
     }
 
-    pub(super) fn by_signing(plan: &Plan) -> Self {
+    pub(super) fn by_signing(plan: &IncarnationPlan) -> Self {
         let declared = plan.declarations().iter();
         let staying = declared.flat_map(|it| former::staying_off(it.proposal()));
         Self::split(plan.powered_off(), staying.collect())

@@ -21,13 +21,13 @@ use crate::guide::console::Output;
 use crate::guide::exit::Exit;
 use crate::guide::recovery_plan::{self, Signing};
 use crate::guide::report::{Next, Place};
-use crate::incarnation::{Exchange, Plan};
+use crate::incarnation::{Exchange, IncarnationPlan};
 use crate::mailbox::Mailboxes;
 use crate::names::last;
 use crate::proposal;
 
 /// Returns whether the log of `charter` has gone beyond the point at which `plan` could take effect.
-fn is_overtaken(plan: &Plan, charter: &Charter) -> bool {
+fn is_overtaken(plan: &IncarnationPlan, charter: &Charter) -> bool {
     let planned = &plan.charter().origin;
     planned.network == charter.origin.network && planned.incarnation <= charter.origin.incarnation
 }
@@ -147,13 +147,17 @@ impl Guide<'_> {
         self.ask_to_collect(refusal, quorum)
     }
 
-    fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
+    fn advance_host(
+        &mut self,
+        plan: Option<&IncarnationPlan>,
+        quorum: &Quorum,
+    ) -> Result<bool, Failure> {
         let Some(host) = &mut self.host else { return Ok(false) };
         host.advance(plan, &quorum.answers, &mut self.reporter, self.console)
     }
 
     /// Returns the name that confirms `plan`. A cluster's name does not stand for another cluster.
-    fn name_for(&self, plan: &Plan) -> String {
+    fn name_for(&self, plan: &IncarnationPlan) -> String {
         let declared = plan.declarations().iter().map(|it| it.proposal());
         let mut proposals = declared.chain(plan.abandons().iter().map(|it| it.proposal()));
         if proposals.all(|it| it.cluster == self.cluster) {
@@ -192,7 +196,11 @@ impl Guide<'_> {
     }
 
     /// Makes a plan from `collections`, for the file `out`.
-    pub(super) fn draft(&mut self, collections: &[PathBuf], out: &Path) -> Result<Plan, Failure> {
+    pub(super) fn draft(
+        &mut self,
+        collections: &[PathBuf],
+        out: &Path,
+    ) -> Result<IncarnationPlan, Failure> {
         let (key, _) = self.keys()?.swap_remove(0);
         let mut plan = self.commands.draft_plan(collections, out, &key)?;
         if !self.strengthened(Attested::by_signing(&plan)).staying.is_empty() {
@@ -220,7 +228,7 @@ impl Guide<'_> {
     }
 
     /// Refuses an existing plan if the caller's options rule out a vote for one of its declarations.
-    fn check_limits(&self, plan: &Plan) -> Result<(), Failure> {
+    fn check_limits(&self, plan: &IncarnationPlan) -> Result<(), Failure> {
         let help = format!(
             "leave those options out to sign the plan as it is, or {} to make your own",
             self.without_plan()
@@ -237,7 +245,7 @@ impl Guide<'_> {
     }
 
     /// Returns all that `signer` agrees to with `plan`, which leaves out its author and reason.
-    fn terms(&self, plan: &Plan, signer: &KeyName) -> Vec<String> {
+    fn terms(&self, plan: &IncarnationPlan, signer: &KeyName) -> Vec<String> {
         let kept = plan.incarnation();
         let mut terms = vec![format!("{signer} {} {:?}", kept.root, kept.suspensions())];
         let params = plan.declarations().iter().flat_map(|it| &it.proposal().param);
@@ -248,7 +256,12 @@ impl Guide<'_> {
 
     /// Shows the plan and asks. Its author may add that the hosts stay off. Returns whether a person
     /// has answered.
-    fn review_plan(&self, plan: &mut Plan, key: &Path, is_own: bool) -> Result<bool, Failure> {
+    fn review_plan(
+        &self,
+        plan: &mut IncarnationPlan,
+        key: &Path,
+        is_own: bool,
+    ) -> Result<bool, Failure> {
         self.show_plan(plan)?;
         self.console.explain(START_THEM);
         let question = recovery_plan::question(plan, Vec::new(), self.name_for(plan));
@@ -267,7 +280,7 @@ impl Guide<'_> {
     /// plan. Returns whether any key signed.
     pub(super) async fn sign(
         &mut self,
-        plan: &mut Plan,
+        plan: &mut IncarnationPlan,
         mailboxes: Option<&Mailboxes>,
     ) -> Result<bool, Failure> {
         self.check_cluster(plan.charter())?;
@@ -313,7 +326,11 @@ impl Guide<'_> {
     }
 
     /// Returns the summary and the steps for the signatures that `plan` lacks, which need `files`.
-    pub(super) fn ask_to_sign(&self, plan: &Plan, files: &[&str]) -> (String, Vec<Next>) {
+    pub(super) fn ask_to_sign(
+        &self,
+        plan: &IncarnationPlan,
+        files: &[&str],
+    ) -> (String, Vec<Next>) {
         let (missing, hosts) = (plan.missing_signatures() as usize, Attested::by_signing(plan));
         let answers = hosts.answers(Some(self.name_for(plan).as_str()));
         let why = hosts.introduce("This shows it, and signs:".to_owned());
@@ -329,12 +346,12 @@ impl Guide<'_> {
     }
 
     /// Returns whether the caller goes on with `plan` once it is applied.
-    fn opens(&self, plan: &Plan) -> bool {
+    fn opens(&self, plan: &IncarnationPlan) -> bool {
         plan.proposer().map_or(self.memory.has_planned, |it| self.own_name().as_ref() == Some(it))
     }
 
     /// Returns the step of the operator who goes on with `plan`.
-    fn by_planner(&self, plan: &Plan, why: &str) -> Next {
+    fn by_planner(&self, plan: &IncarnationPlan, why: &str) -> Next {
         match plan.proposer().filter(|_| !self.opens(plan)) {
             Some(name) => self.by_operator(last(name.as_str()), why),
             None => self.by_caller(why),
@@ -342,7 +359,7 @@ impl Guide<'_> {
     }
 
     /// Reports who needs the plan next, which this turn may have signed. Only the planner waits.
-    async fn pass_on(&mut self, plan: &Plan, has_signed: bool) -> Result<Turn, Failure> {
+    async fn pass_on(&mut self, plan: &IncarnationPlan, has_signed: bool) -> Result<Turn, Failure> {
         let (missing, waits) = (plan.missing_signatures() as usize, self.reporter.waits());
         let (heading, next) = if missing > 0 {
             let (summary, steps) = self.ask_to_sign(plan, &[Exchange::PLAN]);
@@ -375,7 +392,7 @@ impl Guide<'_> {
     async fn posted_in_force(
         &self,
         mailboxes: Option<&Mailboxes>,
-    ) -> Result<Option<Plan>, Failure> {
+    ) -> Result<Option<IncarnationPlan>, Failure> {
         let Some(mailboxes) = mailboxes.filter(|_| !self.args.new_plan) else { return Ok(None) };
         let mut plans = remote::plans(mailboxes).await?;
         plans.retain(|plan| plan.missing_signatures() == 0);
@@ -387,7 +404,7 @@ impl Guide<'_> {
     }
 
     /// Returns whether a declaration of `plan` can still be opened.
-    async fn is_unopened(&self, plan: &Plan) -> Result<bool, Failure> {
+    async fn is_unopened(&self, plan: &IncarnationPlan) -> Result<bool, Failure> {
         for bundle in plan.declarations() {
             let is_valid = bundle.proposal().expires.get() > now_ms();
             if is_valid && bundle.ballot().state(self.session).await?.is_none() {
@@ -398,7 +415,7 @@ impl Guide<'_> {
     }
 
     /// Returns whether a declaration that is not in `plan` has taken the place of one that is.
-    async fn is_replaced(&self, plan: &Plan) -> Result<bool, Failure> {
+    async fn is_replaced(&self, plan: &IncarnationPlan) -> Result<bool, Failure> {
         use ProposalState::{Approved, Decided, Open};
         let request = ListProposalsRequest {
             kind: Kind::DeclareDead.to_string(),
@@ -416,7 +433,7 @@ impl Guide<'_> {
     }
 
     /// Opens the proposals of a posted plan that is in force, or waits for its author to do so.
-    pub(super) async fn submit_posted(&mut self, plan: &Plan) -> Result<Turn, Failure> {
+    pub(super) async fn submit_posted(&mut self, plan: &IncarnationPlan) -> Result<Turn, Failure> {
         let mut is_due = self.is_unopened(plan).await? && !self.is_replaced(plan).await?;
         let (is_new, waits) = (!self.memory.survivors.is_empty(), self.reporter.waits());
         self.memory.growth.follows_author = is_new && !self.opens(plan);
@@ -487,7 +504,11 @@ impl Guide<'_> {
     }
 
     /// Verifies the recovered log, and submits the plan's proposals if the caller is their author.
-    async fn open_plan(&mut self, plan: &Plan, is_unopened: bool) -> Result<(), Failure> {
+    async fn open_plan(
+        &mut self,
+        plan: &IncarnationPlan,
+        is_unopened: bool,
+    ) -> Result<(), Failure> {
         let limit = Some(self.args.limit);
         let verified = Box::pin(recovery_plan::verified(self.session, Some(plan), limit)).await?;
         if self.args.details || !verified.agents_unsettled.is_empty() {

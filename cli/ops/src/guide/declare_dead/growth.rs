@@ -382,7 +382,7 @@ impl Guide<'_> {
             }
             self.console.explain(&format!("The amendment for {} to sign:", last(name.as_str())));
             self.confirm_amendment(&signed.statement, old, requests)?;
-            let own = Signer::open(&key)?.try_sign(signed.statement.clone())?;
+            let own = Signer::open(&key)?.sign(signed.statement.clone())?;
             let lines = signed.lines.iter().chain(&own.lines).cloned().collect();
             *signed = Signed::new(own.statement, lines);
             has_signed = true;

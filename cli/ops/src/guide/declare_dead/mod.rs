@@ -46,7 +46,7 @@ use crate::guide::intent::typed_param;
 use crate::guide::limits::Limits;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
-use crate::incarnation::Plan;
+use crate::incarnation::IncarnationPlan;
 use crate::join::{Cluster, Grant, MemberName, Query, Request, Standing};
 use crate::names::last;
 use crate::session::Session;
@@ -98,13 +98,18 @@ impl Options {
 /// The parts of other commands that `declare-dead` runs as its steps.
 pub trait Commands {
     /// Builds an unsigned plan for the file `out`, as `recover plan` does.
-    fn draft_plan(&self, collections: &[PathBuf], out: &Path, key: &Path) -> Result<Plan, Failure>;
+    fn draft_plan(
+        &self,
+        collections: &[PathBuf],
+        out: &Path,
+        key: &Path,
+    ) -> Result<IncarnationPlan, Failure>;
     /// Makes the declarations of a plan that was just drafted again, with hosts that stay off.
-    fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure>;
+    fn declare_staying_off(&self, plan: &mut IncarnationPlan, key: &Path) -> Result<(), Failure>;
     /// Returns what a signature on `plan` attests, as `recover sign` shows it.
-    fn attestation(&self, plan: &Plan) -> Vec<String>;
+    fn attestation(&self, plan: &IncarnationPlan) -> Vec<String>;
     /// Returns what its signer gives up besides its declarations and the hosts that are off.
-    fn concessions(&self, plan: &Plan) -> Vec<String>;
+    fn concessions(&self, plan: &IncarnationPlan) -> Vec<String>;
     /// Describes a cluster from the record that `init` wrote.
     fn describe(&self, query: &Query) -> Result<Cluster, Failure>;
     /// Returns the unsigned grant of each request, with its warnings.

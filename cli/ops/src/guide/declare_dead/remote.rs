@@ -21,7 +21,7 @@ use crate::guide::console::Aside;
 use crate::guide::exit::Exit;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
-use crate::incarnation::{Exchange, Fetched, Log, Plan, collection_name, remote};
+use crate::incarnation::{Exchange, Fetched, IncarnationPlan, Log, collection_name, remote};
 use crate::mailbox::Mailboxes;
 use crate::names::last;
 use crate::session::Session;
@@ -50,7 +50,7 @@ fn suspensions(mailboxes: &Mailboxes) -> Vec<Suspension> {
 }
 
 /// Returns whether coordinator `id` has applied `plan`.
-fn runs(mailboxes: &Mailboxes, plan: &Plan, id: u64) -> bool {
+fn runs(mailboxes: &Mailboxes, plan: &IncarnationPlan, id: u64) -> bool {
     mailboxes.hosts.get(&id).is_some_and(|host| host.origin == plan.charter().origin.to_string())
 }
 
@@ -65,15 +65,16 @@ pub(super) fn aborted(mailboxes: &Mailboxes, charter: &Charter) -> Vec<Suspensio
 }
 
 /// Returns the posted plans that operators have signed, the oldest first.
-pub(super) async fn plans(mailboxes: &Mailboxes) -> Result<Vec<Plan>, Failure> {
+pub(super) async fn plans(mailboxes: &Mailboxes) -> Result<Vec<IncarnationPlan>, Failure> {
     let letters = mailboxes.read(TOPIC).await?;
-    let plans =
-        letters.iter().filter_map(|it| Plan::parse(std::str::from_utf8(&it.body).ok()?).ok());
+    let plans = letters
+        .iter()
+        .filter_map(|it| IncarnationPlan::parse(std::str::from_utf8(&it.body).ok()?).ok());
     Ok(plans.filter(|plan| !plan.signers().is_empty()).collect())
 }
 
 /// Returns the newest of `plans` that is for the present suspensions, and has not expired.
-fn current(plans: Vec<Plan>, mailboxes: &Mailboxes) -> Option<Plan> {
+fn current(plans: Vec<IncarnationPlan>, mailboxes: &Mailboxes) -> Option<IncarnationPlan> {
     plans.into_iter().rfind(|plan| {
         plan.incarnation().suspensions() == suspensions(mailboxes)
             && plan.declarations().iter().all(|it| it.proposal().expires.get() > now_ms())
@@ -118,7 +119,7 @@ impl Guide<'_> {
         }
         let (mut plans, suspensions) = (plans(mailboxes).await?, suspensions(mailboxes));
         plans.retain(|plan| !self.memory.false_plans.contains(&plan.charter().id()));
-        let runs = |plan: &Plan, id: &u64| runs(mailboxes, plan, *id);
+        let runs = |plan: &IncarnationPlan, id: &u64| runs(mailboxes, plan, *id);
         let mut running = at(mailboxes, &[Alone, InQuorum]);
         // The oldest one, so that all operators give all survivors the same signatures.
         let signed = plans.iter().filter(|plan| plan.missing_signatures() == 0).find(|plan| {
@@ -268,12 +269,13 @@ impl Guide<'_> {
     /// Signs and posts the `posted` plan or a new one, or else waits for the other signatures.
     async fn sign_posted(
         &mut self,
-        posted: Option<Plan>,
+        posted: Option<IncarnationPlan>,
         mailboxes: &Mailboxes,
     ) -> Result<Turn, Failure> {
         let posted = posted.filter(|_| !self.args.new_plan || self.memory.has_planned);
         let keys = self.keys()?;
-        let is_signed = |plan: &&Plan| keys.iter().all(|(_, name)| plan.signers().contains(name));
+        let is_signed =
+            |plan: &&IncarnationPlan| keys.iter().all(|(_, name)| plan.signers().contains(name));
         if let Some(plan) = posted.as_ref().filter(is_signed) {
             let (summary, next) = self.ask_to_sign(plan, &[]);
             return self.reporter.hand_over(("sign-plan", summary), next, Exit::Ok).await;
@@ -304,7 +306,7 @@ impl Guide<'_> {
 
     /// Returns whether `plan` should not be signed after all, because of what happened during the prompt.
     /// A key signs one recovery only.
-    pub(super) async fn is_outdated(&self, plan: &Plan) -> bool {
+    pub(super) async fn is_outdated(&self, plan: &IncarnationPlan) -> bool {
         let now = Mailboxes::among(self.session, self.memory.survivors.clone()).await;
         let named = plan.incarnation().suspensions();
         let held = suspensions(&now).into_iter().filter(|it| named.contains(it)).count();
@@ -320,7 +322,11 @@ impl Guide<'_> {
     }
 
     /// Has each survivor that is still suspended apply the signed `plan`.
-    async fn apply(&mut self, plan: &Plan, mailboxes: &Mailboxes) -> Result<Turn, Failure> {
+    async fn apply(
+        &mut self,
+        plan: &IncarnationPlan,
+        mailboxes: &Mailboxes,
+    ) -> Result<Turn, Failure> {
         let Err(failure) = self.apply_to_each(plan, mailboxes).await else {
             self.reporter.restart();
             return self.reporter.pause().await;
@@ -339,7 +345,11 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
-    async fn apply_to_each(&mut self, plan: &Plan, mailboxes: &Mailboxes) -> Result<(), Failure> {
+    async fn apply_to_each(
+        &mut self,
+        plan: &IncarnationPlan,
+        mailboxes: &Mailboxes,
+    ) -> Result<(), Failure> {
         let (mut due, held) = (suspended(mailboxes), suspensions(mailboxes));
         let mut named = plan.incarnation().suspensions().into_iter();
         // The new incarnation would have no quorum without that survivor.

@@ -16,7 +16,7 @@ use crate::failure::Failure;
 use crate::files;
 use crate::guide::console::{Aside, Output};
 use crate::guide::preflight;
-use crate::incarnation::Plan;
+use crate::incarnation::IncarnationPlan;
 use crate::names::last;
 
 /// The parameters that the screen states in other words, or by which a signer gives nothing up.
@@ -174,7 +174,7 @@ impl Guide<'_> {
     }
 
     /// Shows a plan: its declarations, and whatever else its signer gives up.
-    pub(super) fn show_plan(&self, plan: &Plan) -> Result<(), Failure> {
+    pub(super) fn show_plan(&self, plan: &IncarnationPlan) -> Result<(), Failure> {
         if self.args.details {
             self.console.print(Output::Plan(plan))?;
         }

@@ -14,20 +14,20 @@ use crate::guide::confirm::{Danger, Question, unconfirmed};
 use crate::guide::console::{Console, Output, command_with};
 use crate::guide::exit::{CommandResult, Exit};
 use crate::guide::report::{Next, Place};
-use crate::incarnation::{self, Collect, Exchange, Log, Plan, SurvivingHost};
+use crate::incarnation::{self, Collect, Exchange, IncarnationPlan, Log, SurvivingHost};
 
 /// The alternative to every step that gives the lost hosts up.
 pub(super) const START_THEM: &str =
     "If the lost hosts can come back soon, start them instead: nothing is lost then.";
 
 /// Returns whether a coordinator runs under the charter of `plan`.
-pub(super) fn follows(status: &GetStatusResponse, plan: &Plan) -> bool {
+pub(super) fn follows(status: &GetStatusResponse, plan: &IncarnationPlan) -> bool {
     let charter = plan.charter();
     status.origin == charter.origin.to_string() && status.epoch == charter.epoch.get()
 }
 
 /// Reads the plan, unless it is absent or half copied.
-fn read_plan(reporter: &mut Reporter<'_>) -> Option<Plan> {
+fn read_plan(reporter: &mut Reporter<'_>) -> Option<IncarnationPlan> {
     Exchange::read_plan(here()).inspect_err(|failure| reporter.note_damage(failure)).ok().flatten()
 }
 
@@ -63,7 +63,7 @@ impl<'a> Survivor<'a> {
     }
 
     /// Returns the file with the log that `plan` keeps, unless this host needs none.
-    fn kept_log(&self, plan: &Plan) -> Result<Option<PathBuf>, Failure> {
+    fn kept_log(&self, plan: &IncarnationPlan) -> Result<Option<PathBuf>, Failure> {
         let source = Path::new(&plan.report().source).file_name().map(|it| here().join(it));
         let is_needed = |path: &PathBuf| {
             let may_be_longer = plan.charter().coordinators() > 1 || path.exists();
@@ -76,7 +76,7 @@ impl<'a> Survivor<'a> {
     /// `answers` are the coordinators' own views.
     pub(super) fn advance(
         &mut self,
-        plan: Option<&Plan>,
+        plan: Option<&IncarnationPlan>,
         answers: &[GetStatusResponse],
         reporter: &mut Reporter<'_>,
         console: &dyn Console,
@@ -85,7 +85,7 @@ impl<'a> Survivor<'a> {
             return Ok(false);
         }
         // A coordinator under a later charter shows that the plan is of an earlier recovery.
-        let is_repeated = |plan: &Plan| {
+        let is_repeated = |plan: &IncarnationPlan| {
             !self.host.is_suspended()
                 && self.host.has_applied(plan)
                 && answers.iter().all(|it| it.coordinator_id != self.host.id() || follows(it, plan))
@@ -148,7 +148,7 @@ impl<'a> Survivor<'a> {
     /// Returns the coordinators' own views, unless they can decide without a recovery.
     async fn check_quorum(
         &self,
-        plan: Option<&Plan>,
+        plan: Option<&IncarnationPlan>,
         reporter: &Reporter<'_>,
         console: &dyn Console,
     ) -> Result<Vec<GetStatusResponse>, Failure> {
