@@ -170,7 +170,7 @@ async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
 
 /// The exchange service of one coordinator.
 #[derive(Clone)]
-pub struct ExchangeServer {
+pub(crate) struct ExchangeServer {
     handle: Handle,
     signer: SignerHandle,
     verifiers: Verifiers,
@@ -178,7 +178,7 @@ pub struct ExchangeServer {
 
 impl ExchangeServer {
     /// Serves what `signer` knows.
-    pub fn new(handle: Handle, signer: SignerHandle, verifiers: Verifiers) -> Self {
+    pub(crate) fn new(handle: Handle, signer: SignerHandle, verifiers: Verifiers) -> Self {
         Self { handle, signer, verifiers }
     }
 

@@ -31,7 +31,7 @@ const RELEASE_SPAN: Span = Span::from_secs(10);
 
 /// The held vetoes and observations.
 #[derive(Debug, Default)]
-pub struct ReceivedStatements {
+pub(crate) struct ReceivedStatements {
     /// One line of one signer each, with the order in which they came.
     vetoes: BTreeMap<(ProposalId, KeyName), (u64, Signed<Veto>)>,
     came: u64,
@@ -46,7 +46,7 @@ pub struct ReceivedStatements {
 impl ReceivedStatements {
     /// Stores each verified signature of a veto separately, so that one that does not count cannot
     /// hide one that does. Returns whether any is new.
-    pub fn veto(&mut self, veto: &Signed<Veto>, charter: &Charter) -> bool {
+    pub(crate) fn veto(&mut self, veto: &Signed<Veto>, charter: &Charter) -> bool {
         let mut is_new = false;
         for line in &veto.lines {
             let Ok(signer) = line.name.parse::<KeyName>() else { continue };
@@ -78,13 +78,13 @@ impl ReceivedStatements {
     }
 
     /// Forgets vetoes of proposals for which `is_over` holds: nothing can be refused for them.
-    pub fn forget(&mut self, is_over: impl Fn(&ProposalId) -> bool) {
+    pub(crate) fn forget(&mut self, is_over: impl Fn(&ProposalId) -> bool) {
         self.vetoes.retain(|(proposal, _), _| !is_over(proposal));
     }
 
     /// Keeps an agent's newest observation, and its newest sign of life of each member of the
     /// charter; returns whether it is newer than what was held.
-    pub fn observe(&mut self, observe: Signed<Observe>, charter: &Charter) -> bool {
+    pub(crate) fn observe(&mut self, observe: Signed<Observe>, charter: &Charter) -> bool {
         let agent = observe.statement.agent.clone();
         let observe = Arc::new(observe);
         // Only a new agent makes the map grow.
@@ -150,7 +150,7 @@ impl ReceivedStatements {
     }
 
     /// Returns every held veto, newest first.
-    pub fn vetoes(&self) -> impl Iterator<Item = &Signed<Veto>> {
+    pub(crate) fn vetoes(&self) -> impl Iterator<Item = &Signed<Veto>> {
         let mut vetoes: Vec<_> = self.vetoes.values().collect();
         vetoes.sort_unstable_by_key(|(came, _)| std::cmp::Reverse(*came));
         vetoes.into_iter().map(|(_, veto)| veto)
@@ -158,7 +158,7 @@ impl ReceivedStatements {
 
     /// Returns each agent's newest observation, preceded by older ones with signs of life that it
     /// lacks.
-    pub fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
+    pub(crate) fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
         self.observations_if(|_| true).map(|held| &**held)
     }
 

@@ -21,7 +21,7 @@ const HEADS_PER_KEY: usize = 32;
 
 /// The cosignatures that one coordinator knows.
 #[derive(Debug)]
-pub struct Tracker {
+pub(crate) struct Tracker {
     policies: Policies,
     lines: BTreeMap<KeyName, BTreeMap<u64, VerifiedLine>>,
     foreign: ConflictingHeads,
@@ -33,7 +33,7 @@ pub struct Tracker {
 
 impl Tracker {
     /// Creates an empty tracker for the charter with which the coordinator starts.
-    pub fn new(policy: HeadPolicy) -> Self {
+    pub(crate) fn new(policy: HeadPolicy) -> Self {
         let (lines, foreign, whole) = Default::default();
         let (policies, latest) = (Policies::new(policy), CosignTime::MAX);
         Self { policies, lines, foreign, whole, certified: None, latest }
@@ -47,7 +47,7 @@ impl Tracker {
     }
 
     /// Returns the newest certified head.
-    pub fn certified(&self) -> Option<&Arc<Certified>> {
+    pub(crate) fn certified(&self) -> Option<&Arc<Certified>> {
         self.certified.as_ref()
     }
 
@@ -57,7 +57,7 @@ impl Tracker {
     }
 
     /// Returns the largest head of `key` that is known.
-    pub fn newest_of(&self, key: &KeyName) -> Option<CosignedHead> {
+    pub(crate) fn newest_of(&self, key: &KeyName) -> Option<CosignedHead> {
         let line = self.lines.get(key)?.values().next_back()?;
         Some(CosignedHead {
             checkpoint: line.checkpoint().clone(),
@@ -69,11 +69,6 @@ impl Tracker {
     pub(crate) fn newest_size_of(&self, key: &KeyName) -> u64 {
         let newest = self.lines.get(key).and_then(|lines| lines.keys().next_back());
         newest.copied().unwrap_or(0)
-    }
-
-    /// Returns the keys of which a head is known.
-    pub fn keys(&self) -> impl Iterator<Item = &KeyName> {
-        self.lines.keys()
     }
 
     /// Returns the head of a size with all known signatures, if there are any.
@@ -108,7 +103,7 @@ impl Tracker {
 
     /// Verifies and adds the signatures of an untrusted head. `own_root` is our root at its size,
     /// if our tree is that large.
-    pub fn take(&mut self, head: &CosignedHead, own_root: Option<Hash>) -> Vec<Taken> {
+    pub(crate) fn take(&mut self, head: &CosignedHead, own_root: Option<Hash>) -> Vec<Taken> {
         self.whole.offer(head, self.policies.at(head.checkpoint.size.get()));
         head.lines.iter().map(|line| self.take_line(head, line, own_root)).collect()
     }
@@ -167,7 +162,7 @@ impl Tracker {
 
     /// Returns a head that k coordinators signed and that contradicts our tree, which has then
     /// diverged.
-    pub fn foreign(&self) -> Option<CosignedHead> {
+    pub(crate) fn foreign(&self) -> Option<CosignedHead> {
         self.foreign.enough(|size| self.policies.at(size))
     }
 
@@ -191,7 +186,7 @@ impl Tracker {
     /// Certifies the largest head above the certified one, or refreshes that one, where our own
     /// tree agrees. `own_root` answers for sizes our tree has. Returns the head if it is new or
     /// fresher.
-    pub fn certify(
+    pub(crate) fn certify(
         &mut self,
         latest: CosignTime,
         own_root: impl Fn(u64) -> Option<Hash>,
@@ -270,7 +265,7 @@ pub struct Certified {
 
 /// Two roots under one key at one size, or a root our own tree contradicts.
 #[derive(Debug, Clone)]
-pub struct Divergence {
+pub(crate) struct Divergence {
     /// The signer.
     pub key: KeyName,
     /// The size.
@@ -285,7 +280,7 @@ pub struct Divergence {
 
 /// The result of adding a signature.
 #[derive(Debug)]
-pub enum Taken {
+pub(crate) enum Taken {
     /// It is new.
     New,
     /// It is known, outdated, or not by a coordinator of the charter.

@@ -34,12 +34,14 @@ use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::deadline::Deadline;
-pub use crate::admission::Connection;
-use crate::{admission::access::Caller, runtime::environment::Listener};
+use crate::{
+    admission::{Connection, access::Caller},
+    runtime::environment::Listener,
+};
 
 /// Limits of one listener.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// Connections open at once.
     pub connections: usize,
     /// The most connections from one address.
@@ -54,7 +56,7 @@ pub struct Limits {
 
 impl Limits {
     /// Returns the public listener's limits.
-    pub fn public(connections: usize, per_address: usize) -> Self {
+    pub(crate) fn public(connections: usize, per_address: usize) -> Self {
         Self {
             connections,
             per_address,
@@ -67,14 +69,14 @@ impl Limits {
     /// Returns the peer listener's limits. One address may have enough for seven coordinators with
     /// four lanes each, doubled for reconnects. The total is several times that, so one address
     /// cannot lock coordinators out.
-    pub fn peers() -> Self {
+    pub(crate) fn peers() -> Self {
         Self { strangers: Some(Duration::from_secs(5)), ..Self::public(512, 64) }
     }
 }
 
 /// The way to identify the caller of a new connection.
 #[derive(Clone)]
-pub enum Authentication {
+pub(crate) enum Authentication {
     /// TLS. A client without a certificate is [`Caller::Anonymous`].
     Tls(Arc<ServerConfig>),
     /// Plain text on loopback, with a fixed caller.
@@ -83,7 +85,7 @@ pub enum Authentication {
 
 /// Accepts on `listener` until `stop` is cancelled. The stream ends then, and connections that are
 /// open stay open until their server closes them.
-pub fn accept(
+pub(crate) fn accept(
     listener: Box<dyn Listener>,
     authentication: Authentication,
     limits: Limits,
@@ -234,7 +236,7 @@ enum Stream {
 }
 
 /// An accepted connection with its caller and deadline.
-pub struct Accepted {
+pub(crate) struct Accepted {
     stream: Stream,
     connection: Connection,
     deadline: Option<Deadline>,

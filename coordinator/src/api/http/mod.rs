@@ -17,7 +17,7 @@ use crate::{
 
 /// The state shared by the HTTP routes.
 #[derive(Clone)]
-pub struct HttpState {
+pub(crate) struct HttpState {
     /// The coordinator.
     pub handle: Handle,
     /// Certified heads.
@@ -33,7 +33,7 @@ pub struct HttpState {
 }
 
 /// Builds the HTTP routes of the public port.
-pub fn router(state: HttpState) -> Router {
+pub(crate) fn router(state: HttpState) -> Router {
     Router::new()
         .route("/livez", get(health::livez))
         .route("/readyz", get(health::readyz))

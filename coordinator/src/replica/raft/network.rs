@@ -70,7 +70,7 @@ impl Refusals {
 
 /// Makes a lane for each purpose and peer.
 #[derive(Clone)]
-pub struct Network {
+pub(crate) struct Network {
     peers: Peers,
     /// The least time an answer on the log lane may take: more than a heartbeat, because a
     /// follower answers only after its fsync.
@@ -81,7 +81,7 @@ pub struct Network {
 
 impl Network {
     /// Creates a network over `peers`.
-    pub fn new(peers: Peers, answer_within: Duration, leaves: watch::Receiver<u64>) -> Self {
+    pub(crate) fn new(peers: Peers, answer_within: Duration, leaves: watch::Receiver<u64>) -> Self {
         Self { peers, answer_within, leaves }
     }
 
@@ -107,7 +107,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// One lane to one peer.
-pub struct PeerLane {
+pub(crate) struct PeerLane {
     to: u64,
     lane: Lane,
     network: Network,

@@ -41,7 +41,7 @@ const LATE_ROUND_EVERY: Duration = Duration::from_secs(2);
 
 /// This coordinator's progress according to its own disk.
 #[derive(Debug, Clone, Copy)]
-pub struct OwnRecord {
+pub(crate) struct OwnRecord {
     /// The size in the sign-once record; 0 if nothing was signed yet.
     pub signed_size: u64,
     /// The newest entry in the local Raft log or its snapshot; 0 if there is none.
@@ -88,7 +88,7 @@ pub(crate) fn answers_needed(charter: &Charter) -> usize {
     }
 }
 
-/// Calls [`ask`] with the newest charter, and again whenever a peer presents a later one: the
+/// Calls [`ask_enough`] with the newest charter, and again whenever a peer presents a later one: the
 /// coordinators of the charter on this disk may all be gone. Returns those that have not answered.
 pub(crate) async fn ask_newest(
     handle: &Handle,
@@ -110,18 +110,8 @@ pub(crate) async fn ask_newest(
     }
 }
 
-/// Asks until enough coordinators of `charter` have answered; fails if one of them proves a
-/// rollback.
-pub async fn ask(
-    peers: &Peers,
-    charter: &Charter,
-    own: &VerifierKey,
-    record: OwnRecord,
-) -> Result<(), RolledBack> {
-    ask_enough(peers, charter, own, record).await.map(drop)
-}
-
-/// Returns the peers in `charter` that have not answered.
+/// Asks until enough coordinators of `charter` have answered, and returns those that have not. Fails
+/// if one of them proves a rollback.
 async fn ask_enough(
     peers: &Peers,
     charter: &Charter,

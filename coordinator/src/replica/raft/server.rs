@@ -46,7 +46,7 @@ const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// The Raft service of one coordinator.
 #[derive(Clone)]
-pub struct RaftServer {
+pub(crate) struct RaftServer {
     handle: Handle,
     skew_check: SkewCheck,
     receiver: SnapshotReceiver,
@@ -59,7 +59,7 @@ pub struct RaftServer {
 
 impl RaftServer {
     /// Serves the replica behind `handle`.
-    pub fn new(
+    pub(crate) fn new(
         handle: Handle,
         skew_check: SkewCheck,
         receiver: SnapshotReceiver,

@@ -24,7 +24,7 @@ use crate::runtime::clock::Clock;
 /// The leader's entries lie ahead of this coordinator's clock.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("log time {ahead} is more than 2 s ahead of this coordinator's clock")]
-pub struct AheadOfClock {
+pub(crate) struct AheadOfClock {
     /// The time refused.
     pub ahead: LogTime,
 }
@@ -44,7 +44,7 @@ pub struct IdleLeader {
 
 /// The skew check of one replica. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct SkewCheck {
+pub(crate) struct SkewCheck {
     clock: Clock,
     refused: Arc<LastRefusal>,
     calm: watch::Sender<Option<IdleLeader>>,
@@ -61,18 +61,18 @@ struct LastRefusal {
 
 impl SkewCheck {
     /// Creates a check against `clock`.
-    pub fn new(clock: Clock) -> Self {
+    pub(crate) fn new(clock: Clock) -> Self {
         Self { clock, refused: Arc::default(), calm: watch::Sender::new(None) }
     }
 
     /// Returns a watch of the newest message without uncommitted entries.
-    pub fn calm(&self) -> watch::Receiver<Option<IdleLeader>> {
+    pub(crate) fn calm(&self) -> watch::Receiver<Option<IdleLeader>> {
         self.calm.subscribe()
     }
 
     /// Records a message without uncommitted entries. Only a commit in the leader's own term
     /// counts: before that, it does not know which earlier entries are committed.
-    pub fn note(&self, request: &AppendEntriesRequest<TypeConfig>) {
+    pub(crate) fn note(&self, request: &AppendEntriesRequest<TypeConfig>) {
         let term = request.vote.leader_id().term;
         let end = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
         let Some(commit) = request.leader_commit.filter(|commit| Some(*commit) == end) else {
@@ -84,12 +84,7 @@ impl SkewCheck {
         }
     }
 
-    /// Checks whether this message may reach Raft.
-    pub fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), AheadOfClock> {
-        self.admit_new(request, |_| false)
-    }
-
-    /// Checks like [`admit`](Self::admit), but skips the entries that this replica `holds`. A new
+    /// Checks whether this message may reach Raft. It skips the entries that this replica `holds`: a new
     /// leader sends them again, and they stay dated ahead after the clocks are corrected.
     pub(super) fn admit_new(
         &self,
@@ -186,11 +181,17 @@ mod tests {
         let skew_check = SkewCheck::new(clock.clone());
         let near = clock.now().saturating_add(Span::from_millis(1_000));
         let far = clock.now().saturating_add(Span::from_millis(60_000));
-        assert!(skew_check.admit(&append(3, &[near])).is_ok());
-        assert!(skew_check.admit(&append(3, &[near, far])).is_err());
-        assert!(skew_check.admit(&append(3, &[])).is_err(), "a heartbeat keeps no lease for it");
-        assert!(skew_check.admit(&append(4, &[])).is_ok(), "another leader");
+        assert!(skew_check.admit_new(&append(3, &[near]), |_| false).is_ok());
+        assert!(skew_check.admit_new(&append(3, &[near, far]), |_| false).is_err());
+        assert!(
+            skew_check.admit_new(&append(3, &[]), |_| false).is_err(),
+            "a heartbeat keeps no lease for it"
+        );
+        assert!(skew_check.admit_new(&append(4, &[]), |_| false).is_ok(), "another leader");
         shift.store(59_000, Ordering::Relaxed);
-        assert!(skew_check.admit(&append(3, &[])).is_ok(), "our clock has caught up");
+        assert!(
+            skew_check.admit_new(&append(3, &[]), |_| false).is_ok(),
+            "our clock has caught up"
+        );
     }
 }

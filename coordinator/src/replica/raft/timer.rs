@@ -22,7 +22,7 @@ use super::Raft;
 use crate::{replica::handle::Handle, runtime::config::RaftConfig};
 
 /// Runs both timers until `stop`, or until Raft has stopped.
-pub async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
+pub(crate) async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
     let mut changes = handle.raft().server_metrics();
     let mut timer = Timer { handle, config, is_ahead: false, has_stood: false };
     loop {

@@ -56,7 +56,7 @@ const OBSERVATIONS_TOGETHER: usize = 64;
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
 /// The inputs of the leader's loop.
-pub struct Parts {
+pub(crate) struct Parts {
     /// The coordinator.
     pub handle: Handle,
     /// The signer, which holds vetoes and observations.
@@ -68,7 +68,7 @@ pub struct Parts {
 }
 
 /// Leads whenever this replica is the leader, until `stop`.
-pub async fn lead(parts: Parts, stop: CancellationToken) {
+pub(crate) async fn lead(parts: Parts, stop: CancellationToken) {
     // Also during a write, which waits for its whole timeout once the peers have stopped.
     stop.run_until_cancelled(Box::pin(keep_leading(parts))).await;
 }
@@ -300,7 +300,7 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
 }
 
 /// Reports once which rules version this coordinator supports.
-pub async fn support(handle: Handle, stop: CancellationToken) {
+pub(crate) async fn support(handle: Handle, stop: CancellationToken) {
     let coordinator = handle.own();
     loop {
         let known = handle.machine(move |machine| {
