@@ -12,7 +12,7 @@ use quorate_attest::number::{DecisionNumber, Sequence};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Command, MachineVersion, Request};
 
 use crate::world::{Agent, World};
@@ -121,8 +121,9 @@ impl<'a> History<'a> {
         let other = &self.world.agents[(at + 1) % count];
         let claim = claim(own, &proposal, number, u8::try_from(at)?)?;
         let report = report(own, &proposal, number, (time(4), time(5)));
-        let vote =
-            |agent: &Agent| Body::Vote(agent.signer.signed(Vote::on(&proposal, Verdict::Approve)));
+        let vote = |agent: &Agent| {
+            Body::Vote(agent.signer.signed(Vote::on(&proposal, VoteChoice::Approve)))
+        };
         let (first, second) = (vote(own), vote(other));
         Ok(vec![
             self.look(at, time(0), Some(own))?,

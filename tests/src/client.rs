@@ -13,7 +13,7 @@ use quorate_attest::proposal::{Proposal, Target};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::action::plan::plan;
 use quorate_platform::key_file;
 use quorate_platform::tls::TlsMaterial;
@@ -123,7 +123,7 @@ impl Party {
     pub async fn vote(
         &self,
         proposal: &Proposal,
-        verdict: Verdict,
+        verdict: VoteChoice,
     ) -> Result<pb::SubmitVoteResponse, CallError> {
         let note = self.signer.signed(Vote::on(proposal, verdict)).to_bytes();
         self.client.submit_vote(pb::SubmitVoteRequest { note, ..Default::default() }).await
@@ -237,6 +237,6 @@ impl std::fmt::Debug for Party {
 
 /// A note of this party's vote, for submission by others.
 #[must_use]
-pub fn vote_note(party: &Party, proposal: &Proposal, verdict: Verdict) -> Signed<Vote> {
+pub fn vote_note(party: &Party, proposal: &Proposal, verdict: VoteChoice) -> Signed<Vote> {
     party.signer().signed(Vote::on(proposal, verdict))
 }

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use quorate_attest::id::{KeyName, ProposalId};
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::client::CallError;
 
 /// A request.
@@ -16,7 +16,7 @@ pub enum Act {
     /// To open a proposal.
     Open(ProposalId),
     /// To count a vote.
-    Vote { proposal: ProposalId, voter: KeyName, verdict: Verdict },
+    Vote { proposal: ProposalId, voter: KeyName, verdict: VoteChoice },
     /// To end a proposal by a veto or a withdrawal.
     Veto(ProposalId),
     /// To see a proposal decided.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::DecisionState;
 
 use crate::client::{Draft, Party};
@@ -30,7 +30,7 @@ pub async fn decide(deployment: &Deployment, target: &str, member: &str) -> (Pro
     }
     let need = (deployment.operators.len() / 2 + 1).max(2);
     for id in &deployment.operators[..need] {
-        if let Err(error) = deployment.operator(id).vote(&proposal, Verdict::Approve).await {
+        if let Err(error) = deployment.operator(id).vote(&proposal, VoteChoice::Approve).await {
             panic!("the vote of {id} is not counted: {error}\n{}", deployment.logs());
         }
     }

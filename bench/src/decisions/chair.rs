@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_proto::client::{Client, request_id};
 use quorate_proto::pb::v1::votes_client::VotesClient;
 use quorate_proto::pb::v1::{
@@ -75,7 +75,7 @@ impl DecisionMaker {
 
     /// The bytes of a note with one vote.
     pub(super) fn one_vote(&self) -> Result<Vec<u8>> {
-        let vote = Vote::on(&self.proposal()?, Verdict::Approve);
+        let vote = Vote::on(&self.proposal()?, VoteChoice::Approve);
         Ok(self.world.operators[0].signed(vote).to_bytes())
     }
 
@@ -86,7 +86,7 @@ impl DecisionMaker {
         let proposal = self.proposal()?;
         let text = proposal.text().into_bytes();
         self.client.open_proposal(OpenProposalRequest { text, ..Default::default() }).await?;
-        let vote = Vote::on(&proposal, Verdict::Approve);
+        let vote = Vote::on(&proposal, VoteChoice::Approve);
         // Under version 2 a majority of the operators decides a halt.
         let need = self.world.operators.len() / 2 + 1;
         let mut notes: Vec<Vec<u8>> = (self.world.operators.iter().take(need))

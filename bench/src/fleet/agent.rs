@@ -18,7 +18,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_platform::authority::Authority;
 use quorate_platform::identity::{Identity, Role};
 use quorate_proto::client::{CheckIns, Client, ClientOptions, Transport};
@@ -240,7 +240,7 @@ impl ScriptedAgent {
             for shown in proposals {
                 if shown.state() == ProposalState::Open && voted.insert(shown.id) {
                     let proposal = Proposal::parse(std::str::from_utf8(shown.text.as_ref())?)?;
-                    let vote = self.agent.signer.signed(Vote::on(&proposal, Verdict::Approve));
+                    let vote = self.agent.signer.signed(Vote::on(&proposal, VoteChoice::Approve));
                     let (note, view) = (vote.to_bytes(), View::Basic.into());
                     let request = pb::SubmitVoteRequest { note, view, ..Default::default() };
                     // The others may have decided it meanwhile.

@@ -18,7 +18,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_proto::client::{Client, request_id};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{OpenProposalRequest, SubmitVoteRequest, VetoProposalRequest, View};
@@ -131,7 +131,7 @@ impl Polls {
     /// The bytes of a note with one vote: what etcd is given to store.
     pub(super) fn one_vote(&self) -> Result<Vec<u8>> {
         let proposal = self.proposal(0, 0)?;
-        Ok(self.chairs[0].signer.signed(Vote::on(&proposal, Verdict::Approve)).to_bytes())
+        Ok(self.chairs[0].signer.signed(Vote::on(&proposal, VoteChoice::Approve)).to_bytes())
     }
 
     /// Opens proposals for `votes` votes or a few more, and has them signed, `together` in each
@@ -156,7 +156,7 @@ impl Polls {
             self.chairs[1..].iter().map(|chair| &chair.signer).collect();
         let mut ballots = Vec::with_capacity(votes / together + 1);
         for proposal in open {
-            let vote = Vote::on(proposal, Verdict::Approve);
+            let vote = Vote::on(proposal, VoteChoice::Approve);
             for some in signers.chunks(together) {
                 let lines = some.iter().map(|signer| signer.sign(&vote)).collect();
                 let note = Signed::new(vote.clone(), lines).to_bytes();

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::shell;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_node::playbook::Playbook;
 use quorate_ops::draft;
 use quorate_ops::guide::confirm::not_staying_off;
@@ -130,7 +130,7 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
         let mut submit = args.submit.signed_by(args.proposing.key);
         submit.request_id = None;
         submit.limits = Limits::of_params(&args.proposing.params)?;
-        let cast = vote::cast(&found.proposal_id, Verdict::Approve, true, &submit, env);
+        let cast = vote::cast(&found.proposal_id, VoteChoice::Approve, true, &submit, env);
         return Box::pin(cast).await;
     }
     Box::pin(propose_step(args, &found, playbook, session, env)).await

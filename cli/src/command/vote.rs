@@ -7,7 +7,7 @@ use quorate_attest::note::{Note, SignatureLine};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
 use quorate_ops::guide::confirm::{confirm_ungated, not_staying_off};
@@ -86,8 +86,8 @@ pub(crate) struct SignArgs {
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
-        Verb::Approve(args) => cast(args, Verdict::Approve, env).await,
-        Verb::Reject(args) => cast(args, Verdict::Reject, env).await,
+        Verb::Approve(args) => cast(args, VoteChoice::Approve, env).await,
+        Verb::Reject(args) => cast(args, VoteChoice::Reject, env).await,
         Verb::Sign(args) => sign_offline(&args, env),
     }
 }
@@ -98,7 +98,7 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
         Failure::unverified(format!("{}: {error}", args.text.display()))
             .help("quorate proposal show ID --text")
     })?;
-    let verdict = if args.reject { Verdict::Reject } else { Verdict::Approve };
+    let verdict = if args.reject { VoteChoice::Reject } else { VoteChoice::Approve };
     let staying = former::staying_off(&proposal);
     if !(args.reject || args.stays_off || staying.is_empty()) {
         return Err(not_staying_off("this approval", &staying, "--stays-off"));
@@ -120,7 +120,7 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> CommandResult {
+async fn cast(args: CastArgs, verdict: VoteChoice, env: &Env) -> CommandResult {
     let submit = args.submit.signed_by(args.key);
     match &args.id {
         Some(id) => Box::pin(vote::cast(id, verdict, args.stays_off, &submit, env)).await,
@@ -129,7 +129,7 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> CommandResult {
 }
 
 /// Combines the signatures of several notes with the same text.
-fn join(paths: &[PathBuf], verdict: Verdict) -> Result<Signed<Vote>, Failure> {
+fn join(paths: &[PathBuf], verdict: VoteChoice) -> Result<Signed<Vote>, Failure> {
     let mut joined: Option<(String, Vec<SignatureLine>)> = None;
     for path in paths {
         let note = Note::parse(&files::read_note(path)?).map_err(|error| wrong(path, &error))?;

@@ -9,7 +9,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::refusal::Cause;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::{Body, Rejection, Running};
 
 const FOUR: [&str; 4] = ["a", "b", "c", "d"];
@@ -71,7 +71,7 @@ fn open_ban(world: &mut World, target: &str, executors: &[&str]) {
 
 /// Has all operators approve, and returns whether the proposal then holds the slot.
 fn approve(world: &mut World, name: &str) -> bool {
-    let body = world.vote(name, Verdict::Approve, &["ana", "ben", "chen"]);
+    let body = world.vote(name, VoteChoice::Approve, &["ana", "ben", "chen"]);
     apply(world, body);
     running(world).is_some_and(|it| it.proposal_id() == world.id(name))
 }

@@ -30,7 +30,7 @@ use quorate_attest::operator_statement::Automation;
 use quorate_attest::preflight::Purpose;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Cause;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Applied, Body, Effect, MachineVersion, Rejection, Request};
 
 #[test]
@@ -289,7 +289,7 @@ impl Script {
                 Body::Open(self.world.proposals[*alias].clone())
             }
             ["vote", alias, verdict, by, ..] => {
-                let verdict: Verdict = verdict.parse().expect("a verdict");
+                let verdict: VoteChoice = verdict.parse().expect("a verdict");
                 match option("expires") {
                     None => world.vote(alias, verdict, &by.split('+').collect::<Vec<_>>()),
                     Some(expires) => {

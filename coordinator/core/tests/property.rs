@@ -14,7 +14,7 @@ use proptest::prelude::*;
 use quorate_attest::key::{KeyType, VerifierKey};
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::number::DecisionNumber;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::{Body, Command, LogId, Machine, Rejection};
 
 const VOTERS: [&str; 7] = ["a", "b", "c", "d", "ana", "ben", "chen"];
@@ -226,7 +226,7 @@ impl MachineAndModel {
             }
             Event::Vote(p, voter, approve) => {
                 if self.world.proposals.contains_key(&alias(p)) {
-                    let verdict = if approve { Verdict::Approve } else { Verdict::Reject };
+                    let verdict = if approve { VoteChoice::Approve } else { VoteChoice::Reject };
                     let body = self.world.vote(&alias(p), verdict, &[VOTERS[voter]]);
                     self.both(body, |model| model.vote(p, voter, approve));
                 }
@@ -280,8 +280,8 @@ impl MachineAndModel {
         assert_eq!(open, expected, "what is open");
         for (p, open) in &self.model.open {
             let have = state.open().get(&self.world.id(&alias(*p))).expect("it is open");
-            assert_eq!(have.voters(Verdict::Approve).len(), open.approvers.len());
-            assert_eq!(have.voters(Verdict::Reject).len(), open.rejecters.len());
+            assert_eq!(have.voters(VoteChoice::Approve).len(), open.approvers.len());
+            assert_eq!(have.voters(VoteChoice::Reject).len(), open.rejecters.len());
             assert_eq!(have.approved().map(|at| at.get() - common::START), open.approved);
         }
         let (mut decided, mut ended) = (Vec::new(), BTreeMap::new());
@@ -394,7 +394,7 @@ fn a_thousand_repetitions_of_a_vote_change_nothing_and_need_no_entry() {
     let proposal = world.draft(&Draft::new("drill", "lab", "ana"), 1);
     world.proposals.insert("p".to_owned(), proposal.clone());
     assert!(world.apply(Body::Open(proposal)).is_worth_an_entry());
-    let vote = world.vote("p", Verdict::Approve, &["a"]);
+    let vote = world.vote("p", VoteChoice::Approve, &["a"]);
     assert!(world.apply(vote.clone()).is_worth_an_entry());
     let hash = world.machine.ledger_hash();
     let first = world.machine.consider(world.time(), &vote);
@@ -403,6 +403,6 @@ fn a_thousand_repetitions_of_a_vote_change_nothing_and_need_no_entry() {
         assert_eq!(world.machine.consider(world.time(), &vote), first);
     }
     assert_eq!(world.machine.ledger_hash(), hash);
-    let stranger = world.vote("p", Verdict::Approve, &["x"]);
+    let stranger = world.vote("p", VoteChoice::Approve, &["x"]);
     assert!(!world.machine.consider(world.time(), &stranger).is_worth_an_entry());
 }

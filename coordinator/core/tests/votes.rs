@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use quorate_attest::id::Digest;
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Command, Request};
 
 /// `a` is the target's own observer, and `x` of another cluster.
@@ -31,10 +31,10 @@ proptest! {
         let id = proposal.id();
         world.apply(Body::Open(proposal.clone())).outcome.unwrap();
         let all = Electorate::of_proposal(world.charter(), &proposal, Silenced::NOBODY).unwrap();
-        let first = signer("ana").signed(Vote::on(&proposal, Verdict::Approve));
+        let first = signer("ana").signed(Vote::on(&proposal, VoteChoice::Approve));
         prop_assert!(world.machine.is_new_vote(&Body::Vote(first)));
         for (keys, approves, is_its_text) in notes {
-            let verdict = if approves { Verdict::Approve } else { Verdict::Reject };
+            let verdict = if approves { VoteChoice::Approve } else { VoteChoice::Reject };
             let expires = if is_its_text { proposal.expires } else { at(1) };
             let statement = Vote { expires, ..Vote::on(&proposal, verdict) };
             let lines = keys.iter().map(|key| signer(key).sign(&statement)).collect();
@@ -47,7 +47,7 @@ proptest! {
             }
             let state = world.machine.state();
             let Some(open) = state.open().get(&id) else { continue };
-            let (yes, no) = (open.voters(Verdict::Approve), open.voters(Verdict::Reject));
+            let (yes, no) = (open.voters(VoteChoice::Approve), open.voters(VoteChoice::Reject));
             let both = state.ledger().unwrap().history().equivocators(&id);
             let standing = world.machine.standing(state.time(), &id).unwrap();
             prop_assert_eq!(standing.tally, all.tally(&yes, &no, &both));
@@ -61,7 +61,7 @@ proptest! {
 #[test]
 fn a_vote_entry_has_one_canonical_encoding() {
     let world = World::founded(CheckLevel::Quickly, &[]);
-    let vote = Vote::on(&world.draft(&Draft::new("drill", "lab", "ana"), 1), Verdict::Approve);
+    let vote = Vote::on(&world.draft(&Draft::new("drill", "lab", "ana"), 1), VoteChoice::Approve);
     let lines = vec![signer("a").sign(&vote), signer("b").sign(&vote)];
     let request = Request { id: [1; 16], caller: key_name("agent", "a"), digest: Digest::of(b"") };
     let command = Command::internal(at(0), Body::Vote(Signed::new(vote, lines)));

@@ -6,7 +6,7 @@ use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
     reading::ReadingProblem,
-    reading::{AlarmKind, ClusterAlarm, ClusterReadings, ReadingNote, Role, Source, Verdict},
+    reading::{AlarmKind, ClusterAlarm, ClusterHealth, ClusterReadings, ReadingNote, Role, Source},
 };
 use quorate_core::{Bar, Ledger, Machine};
 use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
@@ -20,7 +20,7 @@ use crate::{
 pub(crate) fn describe(
     machine: &Machine,
     presence: &Presence,
-    judged: &BTreeMap<ClusterId, Verdict>,
+    judged: &BTreeMap<ClusterId, ClusterHealth>,
     only: Option<&ClusterId>,
     now: LogTime,
 ) -> Vec<pb::ClusterReading> {

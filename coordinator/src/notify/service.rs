@@ -7,7 +7,8 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     mutant,
     reading::{
-        Cause, ClusterReport, Concern, FirstStep, MemberReport, ServiceState, Source, Verdict,
+        Cause, ClusterHealth, ClusterReport, Concern, FirstStep, MemberReport, ServiceState,
+        Source,
         health::cause::{GATE_CLOSED, PLANNED_HALT},
     },
     shell,
@@ -74,13 +75,13 @@ impl Condition {
 }
 
 /// Returns whether a cluster serves, or is halted on purpose.
-pub(crate) fn is_up(verdict: &Verdict) -> bool {
+pub(crate) fn is_up(verdict: &ClusterHealth) -> bool {
     Condition::of(verdict.state, verdict.cause, true) == Condition::Up
 }
 
 /// Judges a cluster for its page. After a lost quorum, a survivor is idle or stopped, but is not listed
 /// as missing: readers take that list for the hosts that are off.
-pub(super) fn verdict(report: &ClusterReport) -> Verdict {
+pub(super) fn verdict(report: &ClusterReport) -> ClusterHealth {
     let mut verdict = report.verdict();
     let is_left = |one: &MemberReport| {
         one.has_agent == Some(true)
@@ -99,7 +100,7 @@ pub(super) fn verdict(report: &ClusterReport) -> Verdict {
 }
 
 /// Like [`verdict`], for a coordinator without a quorum.
-pub(super) fn verdict_alone(report: &ClusterReport) -> Verdict {
+pub(super) fn verdict_alone(report: &ClusterReport) -> ClusterHealth {
     let unknown = report.verdict_of_minority().filter(|_| !mutant::is("minority-pages-loss"));
     unknown.unwrap_or_else(|| verdict(report))
 }
@@ -120,7 +121,7 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    fn of(cluster: &ClusterId, verdict: &Verdict) -> Self {
+    fn of(cluster: &ClusterId, verdict: &ClusterHealth) -> Self {
         let headline = ClusterVerdict::of(verdict).headline(cluster.as_str());
         let missing: Vec<&str> = verdict.missing.iter().map(MemberId::as_str).collect();
         Self {
@@ -194,7 +195,7 @@ impl Streak {
 
     /// Dates a pause by its first sign. Members that notice one fault in turn would otherwise each get
     /// the time of an election.
-    fn join_elections(&mut self, mut verdict: Verdict, now: LogTime) -> Verdict {
+    fn join_elections(&mut self, mut verdict: ClusterHealth, now: LogTime) -> ClusterHealth {
         let is_electing = verdict.cause == Some(Cause::Electing);
         let is_down = Condition::of(verdict.state, verdict.cause, true) == Condition::Down;
         if is_electing && self.condition == Condition::Up {
@@ -213,7 +214,7 @@ impl Streak {
     }
 
     /// Makes an outage of a planned halt that does not end. No decision and no timer would end it.
-    fn limit_halt(&mut self, mut verdict: Verdict, now: Instant) -> Verdict {
+    fn limit_halt(&mut self, mut verdict: ClusterHealth, now: Instant) -> ClusterHealth {
         let is_planned = verdict.member_causes.iter().any(|cause| cause.as_str() == PLANNED_HALT);
         if verdict.cause != Some(Cause::Halted) || !is_planned {
             return verdict;
@@ -241,7 +242,7 @@ impl Streak {
     }
 
     /// Returns whether an outage that began at `since` was noticed too late to wait any longer.
-    fn is_overdue(&self, verdict: &Verdict, since: LogTime, now: (Instant, LogTime)) -> bool {
+    fn is_overdue(&self, verdict: &ClusterHealth, since: LogTime, now: (Instant, LogTime)) -> bool {
         // A host counts as silent only after a wait, and no election ends the loss of a quorum.
         let has_lost_hosts = matches!(verdict.cause, Some(Cause::QuorumLost | Cause::Unreachable))
             && verdict.concerns.values().filter(|it| **it == Concern::Silent).count() > 1;
@@ -266,7 +267,11 @@ pub(super) struct Streaks(BTreeMap<ClusterId, Streak>);
 
 impl Streaks {
     /// Takes the next verdicts.
-    pub(super) fn see(&mut self, all: &BTreeMap<ClusterId, Verdict>, time: LogTime) -> Services {
+    pub(super) fn see(
+        &mut self,
+        all: &BTreeMap<ClusterId, ClusterHealth>,
+        time: LogTime,
+    ) -> Services {
         let now = (Instant::now(), time);
         self.0.retain(|cluster, _| all.contains_key(cluster));
         let mut services = Services::new();

@@ -16,7 +16,7 @@ use quorate_attest::{
     refusal::{Cause, Refusal},
     remediation::{Class, Kind},
     signed::{Signatures, Signed},
-    vote::{Verdict, Veto, Vote},
+    vote::{Veto, Vote, VoteChoice},
 };
 use zeroize::Zeroizing;
 
@@ -153,7 +153,7 @@ pub(super) fn amended(change: impl FnOnce(&mut Charter)) -> History {
 
 /// A decision of a proposal, as a leaf could hold it.
 pub(super) fn decision(proposal: &Proposal, number: u64) -> Decision {
-    let vote = Vote::on(proposal, Verdict::Approve);
+    let vote = Vote::on(proposal, VoteChoice::Approve);
     let lines = ["n1", "n2"].map(|id| agent(id).sign(&vote)).to_vec();
     let time = LogTime::new(1_790_000_000_000).unwrap();
     Decision {

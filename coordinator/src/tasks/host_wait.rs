@@ -4,7 +4,7 @@
 //! But their gates are waiting, and their data may be intact.
 
 use quorate_attest::{
-    reading::{Cause, FirstStep, ServiceState, Verdict},
+    reading::{Cause, ClusterHealth, FirstStep, ServiceState},
     shell,
 };
 use quorate_proto::pb::v1::{HostReport, HostStatus};
@@ -20,7 +20,11 @@ pub(crate) fn needs_permits(report: &HostReport) -> bool {
 
 /// Adds the wait in this coordinator's `report` to a verdict that the wait can explain. Permits count
 /// `signers`: operators or parties.
-pub(super) fn explain(mut verdict: Verdict, report: &HostReport, signers: &str) -> Verdict {
+pub(super) fn explain(
+    mut verdict: ClusterHealth,
+    report: &HostReport,
+    signers: &str,
+) -> ClusterHealth {
     if report.status() != HostStatus::Waiting
         || matches!(verdict.state, ServiceState::Serving | ServiceState::Degraded)
         || matches!(

@@ -8,7 +8,7 @@ use quorate_attest::{
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
     number::LeafIndex,
-    reading::{CANDIDATE_FACT, ClusterReport, HaltReport, MemberReport, Seat, Verdict},
+    reading::{CANDIDATE_FACT, ClusterHealth, ClusterReport, HaltReport, MemberReport, Seat},
     remediation::Kind,
     shell,
     signed::Signed,
@@ -48,7 +48,10 @@ impl Verdicts {
 
     /// Judges every cluster of the charter, or the one that is named. A replica that has stopped, or has
     /// no charter yet, judges none.
-    pub(crate) async fn current(&self, only: Option<ClusterId>) -> BTreeMap<ClusterId, Verdict> {
+    pub(crate) async fn current(
+        &self,
+        only: Option<ClusterId>,
+    ) -> BTreeMap<ClusterId, ClusterHealth> {
         let Ok(machine) = self.handle.machine(Machine::clone) else { return BTreeMap::new() };
         self.judge(machine, only, ClusterReport::verdict).await
     }
@@ -58,8 +61,8 @@ impl Verdicts {
         &self,
         machine: Machine,
         only: Option<ClusterId>,
-        verdict: fn(&ClusterReport) -> Verdict,
-    ) -> BTreeMap<ClusterId, Verdict> {
+        verdict: fn(&ClusterReport) -> ClusterHealth,
+    ) -> BTreeMap<ClusterId, ClusterHealth> {
         let wanted = only.clone();
         let is_wanted = move |it: &Observe| wanted.as_ref().is_none_or(|of| it.cluster == *of);
         let held = self.signer.observations(is_wanted).await;

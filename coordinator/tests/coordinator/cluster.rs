@@ -11,7 +11,7 @@ use crate::support::{
 use quorate_attest::{
     certificate::{Trusted, verify_certificate},
     log_time::Span,
-    vote::Verdict,
+    vote::VoteChoice,
 };
 use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::{
@@ -56,7 +56,7 @@ async fn life(n: u64, faults: u32) {
     // A follower forwards, and names what it wrote.
     let follower = running.keys().copied().find(|id| Some(*id) != leader(&running)).unwrap();
     let alone = deployment.client_of(Role::Operator, "ben", [follower]);
-    let note = deployment.vote(&deployment.proposal("ana", "n1", 1), Verdict::Approve, "ben");
+    let note = deployment.vote(&deployment.proposal("ana", "n1", 1), VoteChoice::Approve, "ben");
     let refused = alone.submit_vote(SubmitVoteRequest { note, ..Default::default() }).await;
     assert!(refused.is_err(), "it was decided before");
     let other = deployment.proposal("ben", "n2", 2);
@@ -71,7 +71,7 @@ async fn life(n: u64, faults: u32) {
     until("a new leader", || async { leader(&running) }).await;
     let shown = client.get_decision(decision_request(1)).await.unwrap();
     assert_eq!(shown.decision.unwrap().token, "1.1");
-    let vote = deployment.vote(&other, Verdict::Approve, "n3");
+    let vote = deployment.vote(&other, VoteChoice::Approve, "n3");
     for (view, names) in [(pb::View::Basic, 0), (pb::View::Unspecified, 1)] {
         let (note, view) = (vote.clone(), view.into());
         let voted = client.submit_vote(SubmitVoteRequest { note, view, ..Default::default() });

@@ -1,6 +1,8 @@
 //! Requests that must be refused, each with its documented status and reason, over real TLS.
 
-use quorate_attest::{proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict};
+use quorate_attest::{
+    proposal::Proposal, remediation::Kind, text::Statement as _, vote::VoteChoice,
+};
 use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CallError, Client},
@@ -47,7 +49,7 @@ async fn refusals_have_their_reason_and_change_nothing() {
     let before = quiet_hash(&running, &ana, leader).await;
 
     let vote = |note: Vec<u8>| SubmitVoteRequest { note, ..Default::default() };
-    let good = deployment.vote(&proposal, Verdict::Approve, "ana");
+    let good = deployment.vote(&proposal, VoteChoice::Approve, "ana");
 
     // One flipped bit of the signature.
     let mut forged = good.clone();
@@ -60,13 +62,13 @@ async fn refusals_have_their_reason_and_change_nothing() {
     assert_eq!(reason(ana.submit_vote(huge).await), ErrorCode::Malformed);
     // A stranger's key, another log, another epoch.
     let other = Deployment::with(3, 0, |charter| charter.origin.salt = [8; 16]);
-    let foreign = other.vote(&other.proposal("ana", "n1", 1), Verdict::Approve, "ana");
+    let foreign = other.vote(&other.proposal("ana", "n1", 1), VoteChoice::Approve, "ana");
     assert_eq!(reason(ana.submit_vote(vote(foreign)).await), ErrorCode::WrongOrigin);
     let mut later = proposal.clone();
     later.epoch = later.epoch.next().unwrap();
-    let later = deployment.vote(&later, Verdict::Approve, "ana");
+    let later = deployment.vote(&later, VoteChoice::Approve, "ana");
     assert_eq!(reason(ana.submit_vote(vote(later)).await), ErrorCode::EpochMismatch);
-    let unknown = deployment.vote(&deployment.proposal("ana", "n1", 9), Verdict::Approve, "ana");
+    let unknown = deployment.vote(&deployment.proposal("ana", "n1", 9), VoteChoice::Approve, "ana");
     assert_eq!(reason(ana.submit_vote(vote(unknown)).await), ErrorCode::UnknownProposal);
     // Proposals in another's name, for no member, without canonical form, reusing an id.
     let ben = deployment.client(Role::Operator, "ben");
@@ -116,13 +118,13 @@ async fn refusals_have_their_reason_and_change_nothing() {
     let second = ana.submit_vote(twice).await.unwrap();
     assert_eq!(first.tally, second.tally);
     let reused = SubmitVoteRequest {
-        note: deployment.vote(&proposal, Verdict::Approve, "ben"),
+        note: deployment.vote(&proposal, VoteChoice::Approve, "ben"),
         request_id: id,
         ..Default::default()
     };
     assert_eq!(reason(ana.submit_vote(reused).await), ErrorCode::RequestIdReused);
     // Two verdicts of one key: evidence, and neither counts.
-    let against = deployment.vote(&proposal, Verdict::Reject, "ana");
+    let against = deployment.vote(&proposal, VoteChoice::Reject, "ana");
     assert_eq!(reason(ana.submit_vote(vote(against)).await), ErrorCode::Equivocation);
     let shown = ana
         .list_leaves(pb::ListLeavesRequest {
@@ -165,7 +167,7 @@ async fn left_alone(leads: bool) {
     };
     let mut later = deployment.proposal("ana", "n1", 1);
     later.epoch = later.epoch.next().unwrap();
-    let note = deployment.vote(&later, Verdict::Approve, "ana");
+    let note = deployment.vote(&later, VoteChoice::Approve, "ana");
     let vote = SubmitVoteRequest { note, ..Default::default() };
     let asked = alone.get_certificate(request.clone()).await;
     assert_eq!(reason(asked), ErrorCode::UnknownDecision);
@@ -216,6 +218,6 @@ async fn a_full_store_refuses_new_proposals_but_accepts_votes_and_the_start_of_a
     };
     let agent = deployment.client_of(Role::Agent, "n2", [1]);
     agent.open_proposal(open_request(&start)).await.unwrap();
-    let note = deployment.vote(&before, Verdict::Approve, "ana");
+    let note = deployment.vote(&before, VoteChoice::Approve, "ana");
     ana.submit_vote(SubmitVoteRequest { note, ..Default::default() }).await.unwrap();
 }

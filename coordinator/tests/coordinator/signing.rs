@@ -16,7 +16,7 @@ use quorate_attest::{
     refusal::{Cause, Refusal},
     remediation::Kind,
     signed::Signed,
-    vote::Verdict,
+    vote::VoteChoice,
 };
 use quorate_coordinator::{Config, Coordinator, Running, StartError, notify};
 use quorate_platform::identity::Role;
@@ -33,7 +33,7 @@ async fn open_and_approve(deployment: &Deployment, client: &Client, nonce: u8, v
 async fn approve(deployment: &Deployment, client: &Client, proposal: &Proposal, voters: &[&str]) {
     client.open_proposal(open_request(proposal)).await.unwrap();
     for voter in voters {
-        let note = deployment.vote(proposal, Verdict::Approve, voter);
+        let note = deployment.vote(proposal, VoteChoice::Approve, voter);
         client.submit_vote(SubmitVoteRequest { note, ..Default::default() }).await.unwrap();
     }
 }

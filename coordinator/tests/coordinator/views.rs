@@ -5,7 +5,7 @@ use crate::support::{
     steps::{facts_known, open_request, stop_all, until_first_decision_is},
     until,
 };
-use quorate_attest::{remediation::Kind, vote::Verdict};
+use quorate_attest::{remediation::Kind, vote::VoteChoice};
 use quorate_platform::identity::Role;
 use quorate_proto::{
     error_code::ErrorCode,
@@ -29,7 +29,7 @@ async fn a_view_change_bound_to_a_height_is_opened_and_decided() {
     proposal.param = vec!["height 120".parse().unwrap()];
     ana.open_proposal(open_request(&proposal)).await.unwrap();
     for voter in ["ana", "ben", "cyd", "n2", "n3"] {
-        let note = deployment.vote(&proposal, Verdict::Approve, voter);
+        let note = deployment.vote(&proposal, VoteChoice::Approve, voter);
         // Decided by the first of them that are enough.
         let _late = ana.submit_vote(SubmitVoteRequest { note, ..Default::default() }).await;
     }

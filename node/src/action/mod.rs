@@ -316,7 +316,7 @@ impl Execution {
 
 /// The result of [`Adapter::verify`]: the effect and its measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct MeasuredEffect {
     /// The effect, as it is reported.
     pub effect: Effect,
     /// The measurement after the action.
@@ -325,7 +325,7 @@ pub struct Verdict {
     pub difference: String,
 }
 
-impl Verdict {
+impl MeasuredEffect {
     /// Returns the verdict on a target that could not be measured.
     pub(crate) fn unmeasured(why: impl ToString) -> Self {
         Self {
@@ -491,7 +491,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     }
 
     /// Measures the effect against the witness. Waits for the stability window, if there is one.
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict;
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect;
 
     /// Removes what an interrupted execution left half done, before its effect is probed.
     ///
@@ -541,7 +541,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         prepared: &Prepared,
         proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let _ = proposal;
         self.verify(prepared, deadline).await
     }
@@ -558,7 +558,7 @@ pub trait RestartJudge: Send + Sync + fmt::Debug {
     async fn before_stop(&self, _order: &Order) {}
 
     /// Compares the restarted member with `before`. It may wait up to `deadline` for it to catch up.
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict;
+    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect;
 }
 
 /// The result of stopping the member.

@@ -14,7 +14,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use thiserror::Error;
 
 pub(crate) use self::adopted::AdoptedOperators;
@@ -149,7 +149,7 @@ pub(crate) fn has_approved(
     proposal: &Proposal,
     votes: &Signed<Vote>,
 ) -> bool {
-    let text = Vote::on(proposal, Verdict::Approve).text();
+    let text = Vote::on(proposal, VoteChoice::Approve).text();
     keys.iter().any(|key| votes.lines.iter().any(|line| line.signs_text(key, &text)))
 }
 

@@ -22,8 +22,8 @@ use super::versions::Versions;
 use super::{Executor, Halt, Settled, VerifiedDecision};
 use crate::action::plan::undo_of;
 use crate::action::{
-    self, Action, Adapter, Armed, Carried, Execution, Measure, PrepareRefused, Prepared, Verdict,
-    plan_of,
+    self, Action, Adapter, Armed, Carried, Execution, Measure, MeasuredEffect, PrepareRefused,
+    Prepared, plan_of,
 };
 use crate::host::arming::NOT_ARMED;
 use crate::host::orphan::kill_orphans;
@@ -211,7 +211,7 @@ impl Executor {
         order: &VerifiedDecision,
         prepared: &Prepared,
         stop: CancellationToken,
-    ) -> (Execution, Option<Verdict>) {
+    ) -> (Execution, Option<MeasuredEffect>) {
         let adapter = match self.adapters.of(prepared.action.kind) {
             Ok(adapter) => adapter,
             Err(refused) => return (Execution::refused(refused), None),
@@ -317,7 +317,11 @@ impl Executor {
     }
 
     /// Verifies the effect against the witness taken before.
-    pub(super) async fn measure(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
+    pub(super) async fn measure(
+        &self,
+        order: &VerifiedDecision,
+        prepared: &Prepared,
+    ) -> MeasuredEffect {
         self.measure_after(order, prepared, false).await
     }
 
@@ -327,7 +331,7 @@ impl Executor {
         order: &VerifiedDecision,
         prepared: &Prepared,
         has_failed: bool,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let (ended, began) = (self.clock.now(), Instant::now());
         let verdict = tokio::select! {
             biased;
@@ -347,14 +351,14 @@ impl Executor {
         order: &VerifiedDecision,
         prepared: &Prepared,
         has_failed: bool,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let mut measured = prepared.clone();
         if let (Orders::Rollback, Some(undo)) = (order.orders, undo_of(prepared.action.kind)) {
             measured.action.kind = undo;
         }
         let adapter = match self.adapters.of(measured.action.kind) {
             Ok(adapter) => adapter,
-            Err(refused) => return Verdict::unmeasured(refused),
+            Err(refused) => return MeasuredEffect::unmeasured(refused),
         };
         let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
         let alone = declares && adapter.starts_alone();
@@ -379,11 +383,15 @@ impl Executor {
                  and run `quorate declare-dead {}` again",
                 verdict.difference, self.cluster
             );
-            return Verdict { effect: Effect::Ineffective, difference, ..verdict };
+            return MeasuredEffect { effect: Effect::Ineffective, difference, ..verdict };
         }
         if alone && verdict.effect == Effect::Effective && !self.was_permitted(order).await {
             let why = "no gate here took the permission to start alone: the member was started in another way";
-            return Verdict { effect: Effect::Inconclusive, difference: why.into(), ..verdict };
+            return MeasuredEffect {
+                effect: Effect::Inconclusive,
+                difference: why.into(),
+                ..verdict
+            };
         }
         verdict
     }
@@ -504,9 +512,12 @@ impl Executor {
 
 /// Awaits an adapter's verdict. Load lengthens its last survey, which may begin just before `limit`. A fixed
 /// deadline would cut off that survey at every attempt, and the outcome would keep the slot.
-async fn verdict_within(limit: Duration, verifying: impl Future<Output = Verdict>) -> Verdict {
+async fn verdict_within(
+    limit: Duration,
+    verifying: impl Future<Output = MeasuredEffect>,
+) -> MeasuredEffect {
     let verdict = patience::timeout(limit.saturating_add(REST), verifying).await;
-    verdict.unwrap_or_else(|_| Verdict::unmeasured("no measurement within the deadline"))
+    verdict.unwrap_or_else(|_| MeasuredEffect::unmeasured("no measurement within the deadline"))
 }
 
 #[cfg(test)]
@@ -521,7 +532,10 @@ mod tests {
         let verifying = async {
             tokio::time::sleep(limit).await;
             patience::timeout(Duration::from_secs(4), pending::<()>()).await.unwrap_err();
-            Verdict { effect: Effect::Ineffective, ..Verdict::unmeasured("a node is silent") }
+            MeasuredEffect {
+                effect: Effect::Ineffective,
+                ..MeasuredEffect::unmeasured("a node is silent")
+            }
         };
         let (verdict, _) = patience::starved(verdict_within(limit, verifying)).await;
         assert_eq!(verdict.effect, Effect::Ineffective);

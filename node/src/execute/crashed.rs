@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
 use super::{Executor, VerifiedDecision};
-use crate::action::{HUNG_PARAM, Measure, Verdict, Witness};
+use crate::action::{HUNG_PARAM, Measure, MeasuredEffect, Witness};
 use crate::log::quorum::Stage;
 use crate::member::service::Run;
 use crate::observe::own_health::needs_restart;
@@ -74,7 +74,7 @@ impl Executor {
 
     /// Resolves once the started member runs while another member's start waits for the slot, and never
     /// for any other action. The member must also answer, unless it needs those others for that.
-    pub(super) async fn make_way(&self, order: &VerifiedDecision) -> Verdict {
+    pub(super) async fn make_way(&self, order: &VerifiedDecision) -> MeasuredEffect {
         let is_repair =
             self.is_automatic_restart(order) && !order.action.restarts_despite_answers();
         let Some(service) = self.adapters.remains.service().filter(|_| is_repair) else {
@@ -97,7 +97,7 @@ impl Executor {
     }
 
     /// Returns the verdict on a member whose process runs, or `None` while it owes an answer.
-    fn verdict_on_running(&self, order: &VerifiedDecision) -> Option<Verdict> {
+    fn verdict_on_running(&self, order: &VerifiedDecision) -> Option<MeasuredEffect> {
         let (view, agent) = (self.view.borrow().clone(), self.adapters.agent());
         let (history, own) = (view.history()?, order.decision().proposal.target_member()?);
         let dead = history.tombstoned(&self.cluster);
@@ -112,7 +112,7 @@ impl Executor {
         } else {
             return None;
         };
-        Some(Verdict {
+        Some(MeasuredEffect {
             effect: Effect::Effective,
             after: Witness::default()
                 .with("runs", Measure::Value("yes".into()))

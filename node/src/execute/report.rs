@@ -14,7 +14,7 @@ use quorate_attest::text::Statement as _;
 use quorate_proto::record::Record;
 use tokio::sync::watch;
 
-use crate::action::{Execution, Verdict, Witness};
+use crate::action::{Execution, MeasuredEffect, Witness};
 use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle, Phase};
 use crate::log::quorum::{Asked, Quorum};
 use crate::log::trust::{DecisionStatus, View};
@@ -77,7 +77,7 @@ impl Outcome {
     pub fn measured(
         execution: &Execution,
         witness: &Witness,
-        verdict: Option<&Verdict>,
+        verdict: Option<&MeasuredEffect>,
         started: Option<LogTime>,
     ) -> Self {
         let effect = match (execution.answer, verdict.map(|verdict| verdict.effect)) {

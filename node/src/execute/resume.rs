@@ -15,7 +15,7 @@ use super::judge::StartCheck;
 use super::report::{Outcome, OutcomeTexts, report_of};
 use super::verdict::is_enforced;
 use super::{ClaimResult, Executor, Halt, Settled, VerifiedDecision};
-use crate::action::{Execution, Prepared, Verdict, Witness};
+use crate::action::{Execution, MeasuredEffect, Prepared, Witness};
 use crate::host::orphan::kill_orphans;
 use crate::journal::{Entry, Phase};
 use crate::log::trust::DecisionStatus;
@@ -85,7 +85,12 @@ impl Executor {
 
     /// Describes an execution without a known outcome that has no process left on this host. On a server it may continue,
     /// and take effect after any measurement (*single-effect*).
-    fn found(&self, order: &VerifiedDecision, prepared: &Prepared, verdict: &Verdict) -> Execution {
+    fn found(
+        &self,
+        order: &VerifiedDecision,
+        prepared: &Prepared,
+        verdict: &MeasuredEffect,
+    ) -> Execution {
         let kind = prepared.action.kind;
         let goes_on = self.adapters.of(kind).is_ok_and(|adapter| adapter.goes_on(kind));
         let (answer, unanswered) = match verdict.effect {

@@ -15,8 +15,8 @@ use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::host::program::Program;
 use crate::member::site::Site;
@@ -319,7 +319,7 @@ impl Adapter for Modes {
         Execution::failed(failures.join("; "))
     }
 
-    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
         let action = &prepared.action;
         let after = self.measure(action, ASK).await;
         let (mut effect, mut facts) = (Effect::Effective, Vec::new());
@@ -339,7 +339,7 @@ impl Adapter for Modes {
             (effect, facts) =
                 (Effect::Inconclusive, vec!["the mode is no longer configured".into()]);
         }
-        Verdict { effect, after, difference: facts.join("; ") }
+        MeasuredEffect { effect, after, difference: facts.join("; ") }
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

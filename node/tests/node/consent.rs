@@ -13,7 +13,7 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::adapters::Adapters;
 use quorate_node::consent::{Consent, Rule};
 use quorate_node::execute::reapply::{self, Checks};
@@ -91,7 +91,7 @@ fn amend(host: &mut DecidedAction, more: Option<NoteSigner>, change: impl FnOnce
 }
 
 fn decide(host: &mut DecidedAction, proposal: Proposal, voters: &[NoteSigner]) {
-    let (world, vote) = (&mut host.world, Vote::on(&proposal, Verdict::Approve));
+    let (world, vote) = (&mut host.world, Vote::on(&proposal, VoteChoice::Approve));
     let lines = voters.iter().map(|voter| voter.sign(&vote)).collect();
     let known = world.history.cluster(&proposal.cluster);
     let decision = Decision {

@@ -15,8 +15,8 @@ use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::witness::Witness;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
-    Precondition, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
+    Permits, Precondition, PrepareRefused, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
@@ -100,11 +100,11 @@ impl Adapter for SurvivorAdapter {
         }
     }
 
-    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, _: &Prepared, _: Duration) -> MeasuredEffect {
         let started = self.starts.load(std::sync::atomic::Ordering::SeqCst) == 1;
         let effect = if started { Effect::Effective } else { Effect::Ineffective };
         let effect = if self.fault.is_some() { Effect::Inconclusive } else { effect };
-        Verdict { effect, after: Witness::default(), difference: String::new() }
+        MeasuredEffect { effect, after: Witness::default(), difference: String::new() }
     }
 
     fn starts_alone(&self) -> bool {

@@ -10,10 +10,10 @@ use quorate_attest::incarnation::Release;
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, TreeSize};
 use quorate_attest::operator_statement::IncarnationStatement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::voter::vote::{Guard, GuardError};
 
-fn vote(tag: &str, verdict: Verdict) -> Vote {
+fn vote(tag: &str, verdict: VoteChoice) -> Vote {
     Vote {
         origin: "quorate.example/testnet/1-0f0e0d0c0b0a09080706050403020100"
             .parse()
@@ -29,16 +29,16 @@ fn vote(tag: &str, verdict: Verdict) -> Vote {
 fn the_guard_signs_the_same_text_again_and_refuses_a_conflicting_one() {
     let directory = tempfile::tempdir().expect("directory");
     let key = directory.path().join("vote.pem");
-    let first = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", Verdict::Approve));
-    let again = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", Verdict::Approve));
+    let first = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", VoteChoice::Approve));
+    let again = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", VoteChoice::Approve));
     assert_eq!(first.expect("first").to_bytes(), again.expect("again").to_bytes());
-    let other = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", Verdict::Reject));
+    let other = Guard::beside(&key).sign_vote(&signer("n1"), vote("a", VoteChoice::Reject));
     let Err(GuardError::SignedOtherwise { before, .. }) = other else {
         panic!("two verdicts were signed");
     };
     assert!(before.contains("verdict approve"), "{before}");
     Guard::beside(&key)
-        .sign_vote(&signer("n1"), vote("b", Verdict::Reject))
+        .sign_vote(&signer("n1"), vote("b", VoteChoice::Reject))
         .expect("another question");
 }
 
@@ -49,7 +49,7 @@ fn the_guard_signs_only_one_successor_of_an_origin() {
     let successor = |reason: &str| IncarnationStatement {
         origin: "quorate.example/testnet/2-1f0e0d0c0b0a09080706050403020100".parse().expect("new"),
         epoch: Epoch::MIN.next().expect("an epoch"),
-        old_origin: vote("a", Verdict::Approve).origin,
+        old_origin: vote("a", VoteChoice::Approve).origin,
         size: TreeSize::new(7).expect("a size"),
         root: leaf_hash(b"root"),
         charter: CharterId(Digest::of(b"charter")),
@@ -70,8 +70,8 @@ fn the_guard_signs_only_one_successor_of_an_origin() {
 fn the_same_vote_with_another_expiry_is_refused() {
     let directory = tempfile::tempdir().expect("directory");
     let guard = Guard::beside(&directory.path().join("vote.pem"));
-    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("first");
-    let other = Vote { expires: time(1), ..vote("a", Verdict::Approve) };
+    guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("first");
+    let other = Vote { expires: time(1), ..vote("a", VoteChoice::Approve) };
     let refused = guard.sign_vote(&signer("n1"), other);
     assert!(matches!(refused, Err(GuardError::SignedOtherwise { .. })), "{refused:?}");
 }
@@ -81,14 +81,14 @@ fn a_torn_last_line_is_dropped_and_signing_continues() {
     let directory = tempfile::tempdir().expect("directory");
     let key = directory.path().join("vote.pem");
     let guard = Guard::beside(&key);
-    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("first");
+    guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("first");
     let path = directory.path().join("vote.pem.guard");
     let mut file = fs::OpenOptions::new().append(true).open(&path).expect("open");
     file.write_all(b"vote quorate.example/tes").expect("a torn line");
-    guard.sign_vote(&signer("n1"), vote("b", Verdict::Approve)).expect("after the torn end");
-    let other = guard.sign_vote(&signer("n1"), vote("a", Verdict::Reject));
+    guard.sign_vote(&signer("n1"), vote("b", VoteChoice::Approve)).expect("after the torn end");
+    let other = guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Reject));
     assert!(matches!(other, Err(GuardError::SignedOtherwise { .. })), "{other:?}");
-    let other = guard.sign_vote(&signer("n1"), vote("b", Verdict::Reject));
+    let other = guard.sign_vote(&signer("n1"), vote("b", VoteChoice::Reject));
     assert!(matches!(other, Err(GuardError::SignedOtherwise { .. })), "{other:?}");
 }
 
@@ -96,7 +96,7 @@ fn a_torn_last_line_is_dropped_and_signing_continues() {
 fn a_damaged_line_stops_every_signature() {
     let directory = tempfile::tempdir().expect("directory");
     let guard = Guard::beside(&directory.path().join("vote.pem"));
-    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("first");
+    guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("first");
     let path = directory.path().join("vote.pem.guard");
     let whole = fs::read(&path).expect("read");
     // Every byte but the line end, whose loss makes the line a torn one.
@@ -104,7 +104,7 @@ fn a_damaged_line_stops_every_signature() {
         let mut flipped = whole.clone();
         flipped[at] ^= 1;
         fs::write(&path, &flipped).expect("write");
-        let refused = guard.sign_vote(&signer("n1"), vote("b", Verdict::Approve));
+        let refused = guard.sign_vote(&signer("n1"), vote("b", VoteChoice::Approve));
         let refused = refused.expect_err("a damaged guard signs nothing");
         assert!(
             matches!(refused, GuardError::Damaged { .. } | GuardError::Disk { .. }),
@@ -124,7 +124,7 @@ fn only_one_of_two_concurrent_conflicting_votes_is_signed() {
                 let (guard, tag) = (Guard::beside(&key), &tag);
                 scope.spawn(move || guard.sign_vote(&signer("n1"), vote(tag, verdict)).is_ok())
             };
-            let both = [sign(Verdict::Approve), sign(Verdict::Reject)];
+            let both = [sign(VoteChoice::Approve), sign(VoteChoice::Reject)];
             both.into_iter().map(|one| one.join().expect("no panic")).collect()
         });
         assert_eq!(signed.iter().filter(|signed| **signed).count(), 1, "{tag}");
@@ -142,7 +142,7 @@ fn moved() -> (tempfile::TempDir, std::path::PathBuf, Guard) {
 
 #[track_caller]
 fn assert_bound(guard: &Guard, tag: &str) {
-    let other = guard.sign_vote(&signer("n1"), vote(tag, Verdict::Reject));
+    let other = guard.sign_vote(&signer("n1"), vote(tag, VoteChoice::Reject));
     assert!(matches!(other, Err(GuardError::SignedOtherwise { .. })), "{tag}: {other:?}");
 }
 
@@ -154,7 +154,9 @@ fn a_copy_into_the_data_directory_that_is_interrupted_anywhere_loses_nothing() {
     let own = own.expect("a guard").path();
     let fresh = fs::read(&own).expect("read");
     for tag in ["a", "b"] {
-        Guard::beside(&key).sign_vote(&signer("n1"), vote(tag, Verdict::Approve)).expect("signed");
+        Guard::beside(&key)
+            .sign_vote(&signer("n1"), vote(tag, VoteChoice::Approve))
+            .expect("signed");
     }
     guard.check().expect("copied");
     let (old, copied) = (key.with_extension("pem.guard"), fs::read(&own).expect("read"));
@@ -173,9 +175,9 @@ fn a_copy_into_the_data_directory_that_is_interrupted_anywhere_loses_nothing() {
 #[test]
 fn a_program_that_knows_only_the_file_beside_the_key_shares_the_guard() {
     let (_directory, key, guard) = moved();
-    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("signed");
     assert_bound(&Guard::beside(&key), "a");
-    Guard::beside(&key).sign_vote(&signer("n1"), vote("b", Verdict::Approve)).expect("signed");
+    Guard::beside(&key).sign_vote(&signer("n1"), vote("b", VoteChoice::Approve)).expect("signed");
     assert_bound(&guard, "b");
 }
 
@@ -184,9 +186,9 @@ fn a_link_to_the_key_does_not_evade_its_guard() {
     let (directory, key, _) = moved();
     let link = directory.path().join("data/link.pem");
     fs::write(&key, "").and_then(|()| std::os::unix::fs::symlink(&key, &link)).expect("linked");
-    Guard::beside(&key).sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    Guard::beside(&key).sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("signed");
     assert_bound(&Guard::beside(&link), "a");
-    Guard::beside(&link).sign_vote(&signer("n1"), vote("b", Verdict::Approve)).expect("signed");
+    Guard::beside(&link).sign_vote(&signer("n1"), vote("b", VoteChoice::Approve)).expect("signed");
     assert_bound(&Guard::beside(&key), "b");
 }
 
@@ -194,11 +196,11 @@ fn a_link_to_the_key_does_not_evade_its_guard() {
 fn a_truncated_guard_never_signs_the_other_verdict() {
     let (_directory, key, _) = moved();
     let (guard, path) = (Guard::beside(&key), key.with_extension("pem.guard"));
-    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Approve)).expect("signed");
     let whole = fs::read_to_string(&path).expect("read");
     let refusal = |content: &str| {
         fs::write(&path, content).expect("written");
-        let other = guard.sign_vote(&signer("n1"), vote("a", Verdict::Reject));
+        let other = guard.sign_vote(&signer("n1"), vote("a", VoteChoice::Reject));
         other.expect_err("it is refused").to_string()
     };
     for length in 0..whole.len() {
@@ -210,5 +212,5 @@ fn a_truncated_guard_never_signs_the_other_verdict() {
         assert!(refusal(&older[..length]).contains("is truncated"), "at {length}");
         assert_eq!(guard.check().expect("usable").len(), 1, "a warning");
     }
-    guard.sign_vote(&signer("n1"), vote("b", Verdict::Reject)).expect("another proposal");
+    guard.sign_vote(&signer("n1"), vote("b", VoteChoice::Reject)).expect("another proposal");
 }

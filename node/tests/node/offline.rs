@@ -20,7 +20,7 @@ use quorate_attest::operator_statement::Override;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::config::Config;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
@@ -214,7 +214,7 @@ impl Site {
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
         let proposal =
             self.world.proposal(Kind::Readmit, &format!("member:{member}"), &[member], &params);
-        let vote = Vote::on(&proposal, Verdict::Approve);
+        let vote = Vote::on(&proposal, VoteChoice::Approve);
         let lines = ["ana", "ben", "chen"].map(|id| note_signer("operator", id).sign(&vote));
         let known = self.world.history.cluster(&proposal.cluster).expect("a decision");
         let number = known.next_number().expect("a number");
@@ -505,16 +505,16 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
         }
     };
     let (rejected, vetoed, decided) = (site.declaration(), site.declaration(), site.declaration());
-    site.guard().sign_vote_on(&ana, &rejected, Verdict::Reject).expect("a vote");
+    site.guard().sign_vote_on(&ana, &rejected, VoteChoice::Reject).expect("a vote");
     assert!(sign(&site, "n2", None));
-    site.guard().sign_vote_on(&ana, &vetoed, Verdict::Approve).expect("a vote");
+    site.guard().sign_vote_on(&ana, &vetoed, VoteChoice::Approve).expect("a vote");
     assert!(sign(&site, "n1", None), "the survivor is not listed");
     assert!(!sign(&site, "n2", None) && !sign(&site, "n2", Some("n1")));
     site.world.end_undecided(&vetoed);
     site.learn(&["n1", "n3"]);
     assert!(sign(&site, "n3", None));
     assert!(!sign(&site, "n2", None) && sign(&site, "n2", Some("n1")));
-    site.guard().sign_vote_on(&ana, &decided, Verdict::Approve).expect("a vote");
+    site.guard().sign_vote_on(&ana, &decided, VoteChoice::Approve).expect("a vote");
     let index = site.world.decide(&decided, None);
     site.report_effective("n1", index);
     site.learn(&["n1"]);
@@ -525,7 +525,7 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
     site.learn(&["n2"]);
     assert!(sign(&site, "n2", None));
     // The votes in the same file are guarded as before.
-    let other_verdict = site.guard().sign_vote(&ana, Vote::on(&decided, Verdict::Reject));
+    let other_verdict = site.guard().sign_vote(&ana, Vote::on(&decided, VoteChoice::Reject));
     assert!(matches!(other_verdict, Err(GuardError::SignedOtherwise { .. })));
 }
 
@@ -552,12 +552,12 @@ fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
     let vote = |key: &dyn SigningKey, verdict| guard.sign_vote_on(key, &declaration, verdict);
     let permit = |key: &dyn SigningKey| guard.sign_permit(key, &request, None);
 
-    assert!(matches!(vote(&refusing, Verdict::Approve), Err(GuardError::Key(_))));
+    assert!(matches!(vote(&refusing, VoteChoice::Approve), Err(GuardError::Key(_))));
     assert!(matches!(permit(&refusing), Err(GuardError::Key(_))));
     assert!(permit(&ana).is_ok());
     // The verdict was recorded before the key was asked.
-    assert!(matches!(vote(&ana, Verdict::Reject), Err(GuardError::SignedOtherwise { .. })));
-    assert!(vote(&ana, Verdict::Approve).is_ok());
+    assert!(matches!(vote(&ana, VoteChoice::Reject), Err(GuardError::SignedOtherwise { .. })));
+    assert!(vote(&ana, VoteChoice::Approve).is_ok());
     assert!(matches!(permit(&ana), Err(GuardError::DeclaredDead { .. })));
 }
 

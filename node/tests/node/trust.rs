@@ -14,7 +14,7 @@ use quorate_attest::note::Note;
 use quorate_attest::number::Epoch;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::log::trust::{Anchor, Growth, Trust, TrustRefused};
 
 fn fed(world: &World, source: u64, trust: &mut Trust) {
@@ -200,7 +200,7 @@ fn evidence_in_the_verified_log_is_reported_with_the_accused_key() {
         let vote = Vote::on(&proposal, verdict);
         Note { text: vote.text(), lines: vec![signer.sign(&vote)] }
     };
-    let (mut a, mut b) = (note(Verdict::Approve), note(Verdict::Reject));
+    let (mut a, mut b) = (note(VoteChoice::Approve), note(VoteChoice::Reject));
     if a.text > b.text {
         std::mem::swap(&mut a, &mut b);
     }

@@ -18,11 +18,11 @@ use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_node::action::plan::Plan;
 use quorate_node::action::{
-    Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared,
-    Verdict as Effects,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PrepareRefused,
+    Prepared,
 };
 use quorate_node::adapters::{Adapters, EvidenceCheck};
 use quorate_node::config::Automation;
@@ -178,7 +178,7 @@ async fn a_restart_that_other_agents_facts_support_is_proposed_once_and_approved
     let vote = watch.until("it votes", |told| told.votes.first().cloned()).await;
     assert_eq!(
         (vote.statement.proposal, vote.statement.verdict),
-        (proposal.id(), Verdict::Approve)
+        (proposal.id(), VoteChoice::Approve)
     );
     vote.verify(&world.charter.statement.agent_ring()).expect("its own signature");
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -188,7 +188,7 @@ async fn a_restart_that_other_agents_facts_support_is_proposed_once_and_approved
     }
     // The guard knows the vote: nobody can make this key say the opposite.
     let guard = Guard::beside(&watch.directory.path().join("vote.pem"));
-    let reject = quorate_attest::vote::Vote::on(&proposal, Verdict::Reject);
+    let reject = quorate_attest::vote::Vote::on(&proposal, VoteChoice::Reject);
     assert!(guard.sign_vote(&note_signer("agent", "n1"), reject).is_err());
     watch.end().await;
 }
@@ -330,7 +330,7 @@ impl Adapter for HangingAdapter {
         std::future::pending().await
     }
 
-    async fn verify(&self, _: &Prepared, _: Duration) -> Effects {
+    async fn verify(&self, _: &Prepared, _: Duration) -> MeasuredEffect {
         std::future::pending().await
     }
 

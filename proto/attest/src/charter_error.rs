@@ -201,7 +201,7 @@ impl Display for Excess {
             write!(
                 out,
                 "upgrade every coordinator and agent, and amend to version {}, which allows \
-                 {latest}: `quorate charter next --upgrade`",
+                 {latest}: `quorate upgrade`",
                 Version::LATEST
             )
         })

@@ -17,12 +17,12 @@ use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, w
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
 #[allow(missing_docs, reason = "the words of the grammar")]
-pub enum Verdict {
+pub enum VoteChoice {
     Approve,
     Reject,
 }
 
-words!(Verdict { Approve => "approve", Reject => "reject" });
+words!(VoteChoice { Approve => "approve", Reject => "reject" });
 
 /// `quorate-vote/v1`, signed by validators.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,19 +31,19 @@ pub struct Vote {
     pub origin: Origin,
     pub epoch: Epoch,
     pub proposal: ProposalId,
-    pub verdict: Verdict,
+    pub verdict: VoteChoice,
     /// The proposal's expiry, repeated so that signers see it.
     pub expires: LogTime,
 }
 
 impl Vote {
     /// Returns the one text that a validator signs to say `verdict` of `proposal`.
-    pub fn on(proposal: &Proposal, verdict: Verdict) -> Self {
+    pub fn on(proposal: &Proposal, verdict: VoteChoice) -> Self {
         Self::on_known(proposal.id(), proposal, verdict)
     }
 
     /// Like [`Vote::on`], with the proposal's id already computed.
-    pub fn on_known(id: ProposalId, proposal: &Proposal, verdict: Verdict) -> Self {
+    pub fn on_known(id: ProposalId, proposal: &Proposal, verdict: VoteChoice) -> Self {
         Self {
             origin: proposal.origin.clone(),
             epoch: proposal.epoch,

@@ -50,7 +50,7 @@ pub mod query;
 #[doc(hidden)]
 pub mod verifier;
 
-pub use quorate_attest::vote::Verdict;
+pub use quorate_attest::vote::VoteChoice as Verdict;
 pub use quorate_proto::pb::v1::{DecisionState, ProposalState};
 
 pub use self::client::{Client, Options};

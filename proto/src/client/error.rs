@@ -155,7 +155,7 @@ impl CallError {
 }
 
 /// The next step after a failed attempt.
-pub(super) enum Verdict {
+pub(super) enum Reaction {
     /// Final: asking again changes nothing.
     Final(CallError),
     /// Final at this coordinator only: ask another one.
@@ -180,24 +180,24 @@ pub(super) struct RetryCause {
 }
 
 /// Classifies a failed attempt.
-pub(super) fn classify(status: Status) -> Verdict {
+pub(super) fn classify(status: Status) -> Reaction {
     if let Some(problem) = Problem::from_status(&status) {
         if let Some(leader) = problem.leader_id().filter(|&id| id != 0) {
-            return Verdict::AskLeader(leader);
+            return Reaction::AskLeader(leader);
         }
         if let (ErrorCode::Overloaded | ErrorCode::CallerLimited, Some(delay)) =
             (problem.code(), problem.delay())
         {
-            return Verdict::Wait(Box::new(problem), delay);
+            return Reaction::Wait(Box::new(problem), delay);
         }
         if !problem.is_retryable() {
             let is_local = problem.coordinator().is_some();
             let refused = CallError::Refused(Box::new(problem));
-            return if is_local { Verdict::Local(refused) } else { Verdict::Final(refused) };
+            return if is_local { Reaction::Local(refused) } else { Reaction::Final(refused) };
         }
         let unknown = problem.code() == ErrorCode::OutcomeUnknown;
         let delay = problem.delay();
-        return Verdict::Again(RetryCause {
+        return Reaction::Again(RetryCause {
             why: problem.message().to_owned(),
             cause: AttemptCause::Other(problem.cause().to_owned()),
             unknown,
@@ -208,7 +208,7 @@ pub(super) fn classify(status: Status) -> Verdict {
     match status.code() {
         // A failure of the connection has a source; an answer of the server has none.
         Code::Internal | Code::ResourceExhausted | Code::DataLoss if status.source().is_none() => {
-            Verdict::Local(CallError::Status(Box::new(status)))
+            Reaction::Local(CallError::Status(Box::new(status)))
         }
         // TLS refusals surface as `Unknown`; a server's own timeout as `Cancelled`.
         Code::Unavailable
@@ -222,7 +222,7 @@ pub(super) fn classify(status: Status) -> Verdict {
             let why = root_cause(&status);
             let innermost = causes(&status).last().map(ToString::to_string);
             let other = AttemptCause::Other(innermost.unwrap_or_else(|| why.clone()));
-            Verdict::Again(RetryCause {
+            Reaction::Again(RetryCause {
                 why,
                 cause: os_error(&status).map_or(other, AttemptCause::Os),
                 unknown,
@@ -239,7 +239,7 @@ pub(super) fn classify(status: Status) -> Verdict {
         | Code::Aborted
         | Code::OutOfRange
         | Code::Unimplemented
-        | Code::Unauthenticated => Verdict::Final(CallError::Status(Box::new(status))),
+        | Code::Unauthenticated => Reaction::Final(CallError::Status(Box::new(status))),
     }
 }
 

@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::deadline::Deadline;
-use super::error::{RetryCause, Verdict, classify};
+use super::error::{Reaction, RetryCause, classify};
 use super::round::Round;
 use super::{AttemptCause, Attempts, CallError, Client, Route};
 
@@ -124,15 +124,15 @@ impl<'a> Retries<'a> {
         let is_cut_short =
             self.is_shortened && matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
         match classify(status) {
-            Verdict::Final(error) => return Err(error.at(&node.endpoint)),
-            Verdict::Local(error) if is_fixed => return Err(error),
-            Verdict::Local(error) => {
+            Reaction::Final(error) => return Err(error.at(&node.endpoint)),
+            Reaction::Local(error) if is_fixed => return Err(error),
+            Reaction::Local(error) => {
                 self.attempts.note(&node.endpoint, error.to_string(), true);
                 self.round.refused(at, error);
                 client.leave(at, route);
                 pause = Duration::ZERO;
             }
-            Verdict::AskLeader(id) => {
+            Reaction::AskLeader(id) => {
                 self.attempts.note(&node.endpoint, format!("names {id} as the leader"), true);
                 self.round.failed(at, true);
                 next = client.position(id).filter(|_| route == Route::Leader);
@@ -141,7 +141,7 @@ impl<'a> Retries<'a> {
                     pause = Duration::ZERO;
                 }
             }
-            Verdict::Wait(problem, delay) => {
+            Reaction::Wait(problem, delay) => {
                 let cause = AttemptCause::Other(problem.cause().to_owned());
                 self.attempts.note_cause(
                     &node.endpoint,
@@ -164,7 +164,7 @@ impl<'a> Retries<'a> {
                     (next, pause) = (Some(at), delay);
                 }
             }
-            Verdict::Again(RetryCause { why, cause, unknown: maybe, answered, delay }) => {
+            Reaction::Again(RetryCause { why, cause, unknown: maybe, answered, delay }) => {
                 let keeps_answer =
                     is_cut_short && !answered && self.attempts.has_answer_of(&node.endpoint);
                 if !keeps_answer && (is_fixed || !client.removed.contains(&node.endpoint.id)) {

@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::deadline::Deadline;
-use super::error::{RetryCause, Verdict, classify};
+use super::error::{Reaction, RetryCause, classify};
 use super::round::Round;
 use super::{Attempts, CallError, Client, DECODE_BYTES_MAX, Route};
 use crate::error_code::ErrorCode;
@@ -209,18 +209,18 @@ impl<W: Watched> Watch<W> {
             round.extend(&self.client);
             let endpoint = self.client.nodes[self.at].endpoint.clone();
             match classify(status) {
-                Verdict::Final(error) if !is_beyond_the_end(&error) => {
+                Reaction::Final(error) if !is_beyond_the_end(&error) => {
                     return Err(error.at(&endpoint));
                 }
                 // Another coordinator may have a longer log.
-                Verdict::Final(error) | Verdict::Local(error) => round.refused(self.at, error),
+                Reaction::Final(error) | Reaction::Local(error) => round.refused(self.at, error),
                 // Waiting does not end the caller's other watches.
-                Verdict::Wait(problem, _) => round.refused(self.at, CallError::Refused(problem)),
-                Verdict::AskLeader(id) => {
+                Reaction::Wait(problem, _) => round.refused(self.at, CallError::Refused(problem)),
+                Reaction::AskLeader(id) => {
                     attempts.note(&endpoint, format!("names {id} as the leader"), true);
                     round.failed(self.at, true);
                 }
-                Verdict::Again(RetryCause { why, cause, answered, delay, .. }) => {
+                Reaction::Again(RetryCause { why, cause, answered, delay, .. }) => {
                     attempts.note_cause(&endpoint, (why, cause), answered);
                     round.failed(self.at, answered);
                     pause = delay.unwrap_or(pause).min(options.backoff_max);

@@ -1,6 +1,6 @@
 //! The words for verdicts, readings and alarms, shared by `status`, the board and the metrics.
 
-use quorate_attest::reading::{self, FirstStep, Verdict};
+use quorate_attest::reading::{self, ClusterHealth, FirstStep};
 
 use crate::pb::v1::{
     AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
@@ -22,7 +22,7 @@ impl ServiceState {
 
 impl ClusterVerdict {
     /// Converts a verdict to its message.
-    pub fn of(verdict: &Verdict) -> Self {
+    pub fn of(verdict: &ClusterHealth) -> Self {
         let state = match verdict.state {
             reading::ServiceState::Serving => ServiceState::Serving,
             reading::ServiceState::Degraded => ServiceState::Degraded,

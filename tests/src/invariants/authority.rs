@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 use super::bans::Bans;
 use super::text::{Key, Leaf, Part};
@@ -67,7 +67,7 @@ impl Guarantee for Authority {
             }
             Event::Acknowledged(Act::Vote { proposal, voter, verdict }) => {
                 self.voted.insert(proposal.to_string());
-                if *verdict == Verdict::Reject {
+                if *verdict == VoteChoice::Reject {
                     self.rejecting
                         .entry(proposal.to_string())
                         .or_default()

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::merkle::Hash;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 use super::record::{Call, Operation};
 use crate::history::{Act, Answer};
@@ -207,10 +207,10 @@ fn refused_is_undone(told: &[Operation], truth: &Truth) -> Vec<String> {
     let refused = hopes.values().filter(|(_, refused)| *refused).map(|(act, _)| *act);
     let done = refused.filter(|act| match act {
         Act::Open(proposal) => truth.decision(proposal).is_some(),
-        Act::Vote { proposal, voter, verdict: Verdict::Approve } => {
+        Act::Vote { proposal, voter, verdict: VoteChoice::Approve } => {
             truth.decision(proposal).is_some_and(|decided| decided.voters.contains(voter))
         }
-        Act::Vote { verdict: Verdict::Reject, .. }
+        Act::Vote { verdict: VoteChoice::Reject, .. }
         | Act::Veto(_)
         | Act::Decide { .. }
         | Act::Outcome { .. } => false,
@@ -228,7 +228,7 @@ fn is_kept(act: &Act, truth: &Truth) -> bool {
         Act::Open(proposal) => {
             truth.decision(proposal).is_some() || truth.undecided.contains_key(proposal)
         }
-        Act::Vote { proposal, voter, verdict: Verdict::Approve } => {
+        Act::Vote { proposal, voter, verdict: VoteChoice::Approve } => {
             match (truth.decision(proposal), truth.undecided.get(proposal)) {
                 (Some(decided), _) => decided.voters.contains(voter),
                 (None, Some(Some(voters))) => voters.contains(voter),
@@ -237,7 +237,7 @@ fn is_kept(act: &Act, truth: &Truth) -> bool {
             }
         }
         // No client rejects here; checking it would need the state.
-        Act::Vote { verdict: Verdict::Reject, .. } => true,
+        Act::Vote { verdict: VoteChoice::Reject, .. } => true,
         Act::Veto(proposal) => truth.decision(proposal).is_none(),
         Act::Decide { proposal, number, leaf } => truth.decisions.iter().any(|decided| {
             decided.proposal == *proposal && decided.number == *number && decided.leaf == *leaf

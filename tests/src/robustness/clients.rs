@@ -11,7 +11,7 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::merkle::Hash;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::watch_log_response::Event;
 use quorate_proto::pb::v1::{
     Consistency, DecisionState, ListLeavesRequest, ProposalState, VetoProposalRequest, View,
@@ -116,9 +116,9 @@ impl Context {
 
     async fn vote(&self, voter: &Party, proposal: &Proposal, mut record: Record) -> Record {
         let begun = record.now();
-        let answered = voter.vote(proposal, Verdict::Approve).await;
+        let answered = voter.vote(proposal, VoteChoice::Approve).await;
         let (id, name) = (proposal.id(), voter.name.clone());
-        let vote = Act::Vote { proposal: id, voter: name, verdict: Verdict::Approve };
+        let vote = Act::Vote { proposal: id, voter: name, verdict: VoteChoice::Approve };
         record.note(begun, vote, &answered);
         if let Some(decision) = answered.ok().and_then(|answer| answer.decision) {
             let (number, leaf) = (decision.number, decision.leaf_index);

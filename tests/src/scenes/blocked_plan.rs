@@ -14,7 +14,7 @@ use quorate_attest::number::{LeafIndex, Sequence};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Command, Ledger, Machine};
 use quorate_ops::incarnation::{self, Collection, Declare, IncarnationPlan};
 use quorate_world::{CLUSTER, World, note_signer};
@@ -111,7 +111,7 @@ fn waits(world: &World, plan: &IncarnationPlan) -> Vec<String> {
     now = now.saturating_add(wait);
     for abandon in plan.abandons() {
         apply(now, Body::Open(abandon.proposal().clone()));
-        apply(now, Body::Vote(signed(&Vote::on(abandon.proposal(), Verdict::Approve))));
+        apply(now, Body::Vote(signed(&Vote::on(abandon.proposal(), VoteChoice::Approve))));
     }
     now = now.saturating_add(wait);
     apply(now, Body::Tick);

@@ -13,8 +13,8 @@ use quorate_attest::remediation::Kind;
 use quorate_node::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
+    Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use quorate_node::execute::Settled;
 
@@ -152,9 +152,9 @@ impl Adapter for FakeChain {
         Execution::new(Answer::Applied, "blocked")
     }
 
-    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, _: &Prepared, _: Duration) -> MeasuredEffect {
         let (after, difference) = (Witness::default(), "blocked".to_owned());
-        Verdict { effect: Effect::Effective, after, difference }
+        MeasuredEffect { effect: Effect::Effective, after, difference }
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {

@@ -12,7 +12,7 @@ use quorate_attest::merkle::root_at;
 use quorate_attest::number::TreeSize;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_coordinator::signer::verify::{Pinned, SavedState, StateKey, Verifier};
 use quorate_core::{Body, Command};
 use quorate_store::disk::SimulatedDisk;
@@ -114,7 +114,7 @@ impl Site {
             let proposal = self.proposal();
             bodies.push(Body::Open(proposal.clone()));
             let vote = |label: &&str| {
-                let vote = Vote::on(&proposal, Verdict::Approve);
+                let vote = Vote::on(&proposal, VoteChoice::Approve);
                 Body::Vote(self.genesis.signers[*label].signed(vote))
             };
             bodies.extend(OPERATORS.iter().map(vote));

@@ -7,7 +7,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -35,7 +35,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     }
     for proposal in [&real, &drilled] {
         replicas.put_to_vote(proposal, &OPERATORS[..1]);
-        let vote = Vote::on(&drilled, Verdict::Approve);
+        let vote = Vote::on(&drilled, VoteChoice::Approve);
         for approval in &approvals {
             let signed = Signed::new(vote.clone(), Vec::from_iter(approval.line()));
             if replicas.apply(Body::Vote(signed)).is_ok() {

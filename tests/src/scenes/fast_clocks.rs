@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_platform::identity::Role;
 
 use super::coordinators::Coordinators;
@@ -42,7 +42,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
             let halt = people[0].draft(Kind::Halt, "service:s1", &MEMBERS[..1], &[]);
             if people[0].open(halt.clone()).await {
                 for person in &people {
-                    person.vote(&halt, Verdict::Approve).await;
+                    person.vote(&halt, VoteChoice::Approve).await;
                 }
             }
             people[0].rest(500, 2_000).await;

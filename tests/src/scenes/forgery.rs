@@ -4,7 +4,7 @@
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -24,7 +24,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         params: &[],
     };
     let proposal = replicas.draft(&draft, Span::from_secs(60));
-    let vote = Vote::on(&proposal, Verdict::Approve);
+    let vote = Vote::on(&proposal, VoteChoice::Approve);
     let honest = replicas.chance.below(3);
     let forge = |(nth, label): (u64, &&str)| {
         let mut line = replicas.genesis.signers[*label].sign(&vote);

@@ -3,7 +3,7 @@
 
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::Loss;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -24,7 +24,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let proposal = replicas.declaration("n1", &params, Span::from_secs(600));
     replicas.apply(Body::Open(proposal.clone())).expect("it opens");
     for voter in ["n1"].iter().chain(&OPERATORS) {
-        drop(replicas.vote(voter, &proposal, Verdict::Approve));
+        drop(replicas.vote(voter, &proposal, VoteChoice::Approve));
     }
     replicas.live(Span::from_secs(130));
     if !replicas.decisions.is_empty() {

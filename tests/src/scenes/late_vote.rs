@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_platform::identity::Role;
 
 use super::coordinators::Coordinators;
@@ -38,7 +38,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
             ana.open(proposal.clone()).await;
         }
         let last = &proposals[PROPOSALS - 1];
-        ben.vote(last, Verdict::Approve).await;
+        ben.vote(last, VoteChoice::Approve).await;
         let has_evidence =
             || stage.live.borrow().values().any(|live| live.handle.leaves().size().get() > 1);
         let applied = async {
@@ -50,7 +50,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
             tokio::select! {
                 biased;
                 () = applied => {}
-                _ = ben.vote(last, Verdict::Reject) => {}
+                _ = ben.vote(last, VoteChoice::Reject) => {}
             }
         };
         let (reported, ()) = tokio::join!(biased; lost(&cyd), equivocate);
@@ -59,7 +59,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
         }
         // The audit still finds a vote that was acknowledged and is in no coordinator's state.
         let voter = cyd.signer().vkey().name().clone();
-        let missing = Act::Vote { proposal: last.id(), voter, verdict: Verdict::Approve };
+        let missing = Act::Vote { proposal: last.id(), voter, verdict: VoteChoice::Approve };
         stage.history.borrow_mut().saw(missing.clone());
         if !has_evidence() || !lost(&cyd).await.contains(&missing) {
             stage.violated("acknowledged-never-lost", "the audit was not put to the test");

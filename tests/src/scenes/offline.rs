@@ -19,7 +19,7 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
@@ -123,7 +123,10 @@ pub(super) fn permits(chance: Seed) -> Vec<String> {
     let declaration = hosts.declaration("n1", &[]);
     for operator in &OPERATORS[..2] {
         let signer = &hosts.replicas.genesis.signers[*operator];
-        hosts.guard(operator).sign_vote_on(signer, &declaration, Verdict::Approve).expect("a vote");
+        hosts
+            .guard(operator)
+            .sign_vote_on(signer, &declaration, VoteChoice::Approve)
+            .expect("a vote");
     }
     let voters = [&OPERATORS[..2], &MEMBERS[..]].concat();
     hosts.replicas.put_to_vote(&declaration, &voters);

@@ -4,7 +4,7 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
 use quorate_node::execute::Settled;
 
@@ -45,12 +45,12 @@ pub(super) fn admission(chance: Seed) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V4));
     let proposal = replicas.draft(&ban, Span::from_secs(60));
     replicas.apply(Body::Open(proposal.clone())).expect("it opens");
-    let approval = replicas.genesis.signers["n2"].signed(Vote::on(&proposal, Verdict::Approve));
-    replicas.vote("ben", &proposal, Verdict::Reject).expect("a vote");
+    let approval = replicas.genesis.signers["n2"].signed(Vote::on(&proposal, VoteChoice::Approve));
+    replicas.vote("ben", &proposal, VoteChoice::Reject).expect("a vote");
     if !admits(&replicas, Body::Vote(approval.clone())) {
         broken.push("progress: one operator of three stops a vote under version 4".to_owned());
     }
-    replicas.vote("cyd", &proposal, Verdict::Reject).expect("a vote");
+    replicas.vote("cyd", &proposal, VoteChoice::Reject).expect("a vote");
     if admits(&replicas, Body::Vote(approval)) {
         broken.push("authority: agents outvote two of three operators under version 4".to_owned());
     }

@@ -9,7 +9,7 @@ use quorate_attest::agent_statement::{Answer, Effect, Fact};
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -107,7 +107,7 @@ impl Scene {
                 self.replicas.report(&by, decision, Answer::Applied, Effect::Effective);
             }
             for proposal in sight.open.iter().filter(deserves) {
-                drop(self.replicas.vote(&by, proposal, Verdict::Approve));
+                drop(self.replicas.vote(&by, proposal, VoteChoice::Approve));
             }
         }
     }
@@ -119,7 +119,7 @@ impl Scene {
         opened.map_err(|why| format!("a ban on valid evidence is not opened: {why}"))?;
         for by in self.honest_agents() {
             self.tricks();
-            drop(self.replicas.vote(&by, &ban, Verdict::Approve));
+            drop(self.replicas.vote(&by, &ban, VoteChoice::Approve));
         }
         let replicas = &self.replicas;
         if is_approved(&ban, replicas.machine(), &replicas.leaves(), replicas.now)? {

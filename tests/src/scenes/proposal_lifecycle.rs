@@ -6,7 +6,7 @@ use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -108,7 +108,7 @@ impl Lifecycle {
         let Some(proposal) = self.pick(&self.board.clone()) else { return };
         let voters = [&MEMBERS[..], &OPERATORS[..]].concat();
         let voter = self.pick(&voters).expect("voters");
-        let verdict = if self.below(25) == 0 { Verdict::Reject } else { Verdict::Approve };
+        let verdict = if self.below(25) == 0 { VoteChoice::Reject } else { VoteChoice::Approve };
         // Many have voted before, or have no voice.
         drop(self.replicas.vote(voter, &proposal, verdict));
     }

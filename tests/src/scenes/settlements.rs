@@ -10,7 +10,7 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Ledger;
 use quorate_node::log::trust::{Accounts, Trust};
 use quorate_node::voter::vote::Guard;
@@ -292,7 +292,7 @@ fn signs_permit(mut world: World, missed: impl FnOnce(&mut World)) -> bool {
     let declaration = world.proposal(Kind::DeclareDead, &target, &["n1"], &params);
     let folder = tempfile::tempdir().expect("a folder");
     let (guard, ana) = (Guard::beside(&folder.path().join("ana")), note_signer("operator", "ana"));
-    guard.sign_vote_on(&ana, &declaration, Verdict::Approve).expect("a vote");
+    guard.sign_vote_on(&ana, &declaration, VoteChoice::Approve).expect("a vote");
     missed(&mut world);
     guard.sign_permit(&ana, &request, Some(&world.history)).is_ok()
 }

@@ -5,7 +5,7 @@
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;
@@ -118,7 +118,7 @@ fn decide(replicas: &mut Replicas, draft: &Draft<'_>, votes: Votes) -> bool {
     replicas.apply(Body::Open(proposal.clone())).expect("it opens");
     for operator in SEVEN_OPERATORS.iter().rev().take(votes.rejecting) {
         // The last one may find the proposal lost.
-        drop(replicas.vote(operator, &proposal, Verdict::Reject));
+        drop(replicas.vote(operator, &proposal, VoteChoice::Reject));
     }
     let approving = [&SEVEN_OPERATORS[..votes.operators], &MEMBERS[..votes.agents]].concat();
     replicas.put_to_vote(&proposal, &approving);

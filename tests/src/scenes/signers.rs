@@ -11,7 +11,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Outcome, Rejection};
 
 use super::replicas::Replicas;
@@ -48,7 +48,7 @@ impl Replicas {
     }
 
     /// Casts a vote, and records its acknowledgement.
-    pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> ApplyResult {
+    pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: VoteChoice) -> ApplyResult {
         let signer = &self.genesis.signers[by];
         let vote = signer.signed(Vote::on(proposal, verdict));
         let act =
@@ -69,7 +69,7 @@ impl Replicas {
             }
         }
         for voter in voters {
-            drop(self.vote(voter, proposal, Verdict::Approve));
+            drop(self.vote(voter, proposal, VoteChoice::Approve));
         }
         self.decisions.last().is_some_and(|(_, decision)| decision.proposal == *proposal)
     }

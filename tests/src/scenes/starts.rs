@@ -6,7 +6,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Class;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 use super::replicas::Replicas;
 use crate::seed::Seed;
@@ -50,7 +50,7 @@ fn found(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     if replicas.put_to_vote(&proposal, &["ana", "ben", "n1", "n2", "n3", "n4"]) {
         broken.push("last-copy: the cluster is founded without the word of n5".to_owned());
     }
-    drop(replicas.vote("n5", &proposal, Verdict::Approve));
+    drop(replicas.vote("n5", &proposal, VoteChoice::Approve));
     let failed = replicas.decisions.last()?.1.clone();
     finish(replicas, &failed, Effect::Ineffective)?;
 

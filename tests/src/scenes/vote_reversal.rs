@@ -4,7 +4,7 @@
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::voter::vote::Guard;
 
 use super::replicas::Replicas;
@@ -26,7 +26,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     for _ in 0..12 {
         let [which, says] = [3, 2].map(|limit| replicas.chance.below(limit));
         let proposal = &proposals[usize::try_from(which).expect("small")];
-        let verdict = if says == 0 { Verdict::Approve } else { Verdict::Reject };
+        let verdict = if says == 0 { VoteChoice::Approve } else { VoteChoice::Reject };
         let signer = &replicas.genesis.signers["n2"];
         // Another process each time: all that it knows of the past is the guard's file.
         let mut guard = Guard::beside(&key);

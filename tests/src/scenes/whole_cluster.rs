@@ -14,8 +14,8 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_node::action::role::{Roles, Starts};
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MemberReader, Observation, Order,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, MemberReader,
+    Observation, Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use quorate_node::execute::Settled;
 use quorate_node::execute::report::Outcome;
@@ -271,9 +271,9 @@ impl Adapter for ClaimsSuccess {
         Execution::new(Answer::Applied, "done")
     }
 
-    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, _: &Prepared, _: Duration) -> MeasuredEffect {
         let effect = if self.failure.is_some() { Effect::Inconclusive } else { Effect::Effective };
-        Verdict { effect, after: Witness::default(), difference: "fine".into() }
+        MeasuredEffect { effect, after: Witness::default(), difference: "fine".into() }
     }
 
     fn starts_alone(&self) -> bool {

@@ -15,7 +15,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_node::gate::{Gate, Means};
 use quorate_node::host::clock::Clock;
 use quorate_platform::identity::Role;
@@ -163,7 +163,7 @@ fn halt(proposer: &Party, later: Span) -> Proposal {
 async fn approve(people: &[Party; 3], proposal: &Proposal) {
     if people[1].open(proposal.clone()).await {
         for person in people {
-            person.vote(proposal, Verdict::Approve).await;
+            person.vote(proposal, VoteChoice::Approve).await;
         }
     }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::note::Note;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_coordinator::storage::replay::Replay;
 use quorate_platform::identity::Role;
 use quorate_proto::error_code::ErrorCode;
@@ -36,7 +36,7 @@ pub async fn progress(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
         while proposal.expires > log_time() {
             for label in stage.genesis.operators() {
                 let signer = &auditor.stage.genesis.signers[label];
-                let note = signer.signed(Vote::on(&proposal, Verdict::Approve)).to_bytes();
+                let note = signer.signed(Vote::on(&proposal, VoteChoice::Approve)).to_bytes();
                 let request_id = auditor.request_id();
                 let request = pb::SubmitVoteRequest { note, request_id, ..Default::default() };
                 drop(auditor.client.submit_vote(request).await);
@@ -200,10 +200,10 @@ fn equivocators(history: &History, id: &ProposalId) -> BTreeSet<KeyName> {
 
 /// Whether a vote is still there. A proposal that came to nothing need not keep those on it, and a
 /// decision carries those for it alone.
-fn holds(found: &pb::Proposal, voter: &KeyName, verdict: Verdict) -> bool {
+fn holds(found: &pb::Proposal, voter: &KeyName, verdict: VoteChoice) -> bool {
     let needs = match found.state() {
         ProposalState::Open | ProposalState::Approved => true,
-        ProposalState::Decided => verdict == Verdict::Approve,
+        ProposalState::Decided => verdict == VoteChoice::Approve,
         ProposalState::Unspecified
         | ProposalState::Rejected
         | ProposalState::Vetoed
@@ -216,8 +216,8 @@ fn holds(found: &pb::Proposal, voter: &KeyName, verdict: Verdict) -> bool {
         return true;
     }
     let note = match verdict {
-        Verdict::Approve => &found.approve_note,
-        Verdict::Reject => &found.reject_note,
+        VoteChoice::Approve => &found.approve_note,
+        VoteChoice::Reject => &found.reject_note,
     };
     Note::parse(note).is_ok_and(|note| note.lines.iter().any(|line| line.name == voter.as_str()))
 }

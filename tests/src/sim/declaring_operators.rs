@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_platform::identity::Role;
 
 use super::genesis::MEMBERS;
@@ -27,7 +27,7 @@ pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
         let proposal = declaration(&people[0], another.unwrap_or(&MEMBERS[0]));
         if people[0].open(proposal.clone()).await {
             for person in &people {
-                person.vote(&proposal, Verdict::Approve).await;
+                person.vote(&proposal, VoteChoice::Approve).await;
             }
         }
         people[0].rest(3_000, 9_000).await;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_ops::proposal;
 use quorate_ops::session::Session;
 use quorate_platform::identity::Role;
@@ -127,7 +127,7 @@ impl Duty {
         if let Some(person) = self.people.iter().find(holds_key)
             && let Ok((proposal, _)) = proposal::fetch(&self.session, id).await
         {
-            person.vote(&proposal, Verdict::Approve).await;
+            person.vote(&proposal, VoteChoice::Approve).await;
         }
     }
 

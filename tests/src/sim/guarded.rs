@@ -15,8 +15,8 @@ use quorate_node::action::plan::Plan;
 use quorate_node::action::role::{ClusterView, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
+    Precondition, PrepareRefused, Prepared,
 };
 use tokio::sync::Mutex;
 
@@ -184,7 +184,7 @@ impl Adapter for GuardedSystem {
         Execution::new(Answer::Applied, "it is banned")
     }
 
-    async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, _: Duration) -> MeasuredEffect {
         self.pause(300).await;
         let after = self.measured(&prepared.action).await;
         let effect = match self.luck(&prepared.action, 10).await {
@@ -196,7 +196,7 @@ impl Adapter for GuardedSystem {
         if let Some(of) = last.filter(|_| effect != Effect::Inconclusive) {
             self.tell(of, ActivityKind::Ended);
         }
-        Verdict { effect, after, difference: "as counted".into() }
+        MeasuredEffect { effect, after, difference: "as counted".into() }
     }
 
     /// Nothing here does harm, so nothing is rolled back: this is a ban whose time is over.

@@ -4,7 +4,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1 as pb;
 
 use super::genesis::MEMBERS;
@@ -62,10 +62,10 @@ async fn act(operator: &Party) {
 
 /// Most operators reject one proposal in four, which the agents may still approve. Now and then an
 /// operator rejects another, even after its own approval.
-fn verdict(operator: &Party, proposal: &Proposal) -> Verdict {
+fn verdict(operator: &Party, proposal: &Proposal) -> VoteChoice {
     let is_disputed = proposal.id().0.as_bytes()[0].is_multiple_of(4);
     let rejects = if is_disputed { operator.below(8) > 0 } else { operator.below(12) == 0 };
-    if rejects { Verdict::Reject } else { Verdict::Approve }
+    if rejects { VoteChoice::Reject } else { VoteChoice::Approve }
 }
 
 /// Returns the unexpired proposals that operators take to be open.

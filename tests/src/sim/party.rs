@@ -10,7 +10,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_platform::identity::Role;
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::error_code::{ErrorCode, Retry};
@@ -144,7 +144,7 @@ impl Party {
     }
 
     /// Votes, and returns true if no retry is needed.
-    pub async fn vote(&self, proposal: &Proposal, verdict: Verdict) -> bool {
+    pub async fn vote(&self, proposal: &Proposal, verdict: VoteChoice) -> bool {
         let id = proposal.id();
         let note = self.signer().signed(Vote::on(proposal, verdict)).to_bytes();
         self.stage.said.borrow_mut().push(SignedStatement::Vote(note.clone()));

@@ -8,7 +8,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_node::config::Automation;
 use quorate_node::execute::work::Worker;
 use quorate_node::playbook::Registry;
@@ -122,9 +122,9 @@ pub async fn fake(party: Party) {
 }
 
 /// One in ten is against, and stays so.
-fn opinion(party: &Party, id: &ProposalId) -> Verdict {
+fn opinion(party: &Party, id: &ProposalId) -> VoteChoice {
     let mark = id.to_string().bytes().chain(party.label.bytes()).map(u64::from).sum::<u64>();
-    if mark.is_multiple_of(10) { Verdict::Reject } else { Verdict::Approve }
+    if mark.is_multiple_of(10) { VoteChoice::Reject } else { VoteChoice::Approve }
 }
 
 async fn observe(party: &Party) {

@@ -8,7 +8,7 @@ use quorate_attest::evidence::Evidence;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{DecisionState, MemberState};
 use quorate_tests::client::{Draft, now, reason};
@@ -102,9 +102,9 @@ async fn two_verdicts_of_one_validator_become_evidence_and_neither_counts() {
     let draft = Draft { kind: Kind::Halt, target: "service:x", executors: &executors };
     let proposal = first.draft(charter, &deployment.cluster, &draft);
     first.open_proposal(&proposal).await.expect("it opens");
-    let tally = faulty.vote(&proposal, Verdict::Approve).await.expect("its first word").tally;
+    let tally = faulty.vote(&proposal, VoteChoice::Approve).await.expect("its first word").tally;
     assert_eq!(tally.unwrap_or_default().have, 1);
-    let second = faulty.vote(&proposal, Verdict::Reject).await.expect_err("its second word");
+    let second = faulty.vote(&proposal, VoteChoice::Reject).await.expect_err("its second word");
     assert_eq!(reason(&second), Some(ErrorCode::Equivocation), "{second}");
 
     deployment.certified(2).await;
@@ -122,7 +122,7 @@ async fn two_verdicts_of_one_validator_become_evidence_and_neither_counts() {
     assert_eq!(*evidence.key.name(), faulty.name);
     // Its approval does not count any more: two others are not three.
     for id in ["o1", "o3"] {
-        let answered = deployment.operator(id).vote(&proposal, Verdict::Approve).await;
+        let answered = deployment.operator(id).vote(&proposal, VoteChoice::Approve).await;
         let counted = answered.ok().and_then(|response| response.tally).map(|tally| tally.have);
         assert!(counted.is_none_or(|have| have < 3), "{counted:?} approvals");
     }

@@ -12,7 +12,7 @@ use quorate_attest::id::KeyName;
 use quorate_attest::note::Note;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_node::journal::Phase;
 use quorate_proto::client::CallError;
 use quorate_proto::pb::v1::{DecisionState, OpenProposalResponse, SubmitVoteResponse};
@@ -91,7 +91,7 @@ impl Run {
         );
         let (before, after) = (&self.operators[..VOTES_BEFORE], &self.operators[VOTES_BEFORE..]);
         for operator in before {
-            let answered = operator.vote(&proposal, Verdict::Approve).await;
+            let answered = operator.vote(&proposal, VoteChoice::Approve).await;
             self.history.note(vote(operator, &proposal), &answered);
         }
         let leader = self.deployment.leader().await;
@@ -220,7 +220,7 @@ impl Run {
                     assert!(there, "the acknowledged proposal {id} is lost");
                 }
                 Act::Vote { proposal, voter, verdict } => {
-                    assert_eq!(*verdict, Verdict::Approve);
+                    assert_eq!(*verdict, VoteChoice::Approve);
                     let counted = match decided.get(proposal) {
                         Some((_, decision)) => names(&decision.votes.note()),
                         None => BTreeSet::new(),
@@ -312,7 +312,7 @@ async fn votes(
     let begin = Instant::now();
     let mut answers = Vec::new();
     loop {
-        let answered = operator.vote(&proposal, Verdict::Approve).await;
+        let answered = operator.vote(&proposal, VoteChoice::Approve).await;
         // A refusal that no time heals is an answer, and so is a good one.
         let is_settled = answered.as_ref().map_or_else(
             |error| error.problem().is_some_and(|problem| problem.delay().is_none()),
@@ -326,7 +326,11 @@ async fn votes(
 }
 
 fn vote(operator: &Party, proposal: &Proposal) -> Act {
-    Act::Vote { proposal: proposal.id(), voter: operator.name.clone(), verdict: Verdict::Approve }
+    Act::Vote {
+        proposal: proposal.id(),
+        voter: operator.name.clone(),
+        verdict: VoteChoice::Approve,
+    }
 }
 
 fn names(note: &Note) -> BTreeSet<String> {

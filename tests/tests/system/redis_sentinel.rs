@@ -8,7 +8,7 @@ use std::process::Command;
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::{
     Budget, DecisionState, ListBudgetsRequest, MemberState, ProposalState,
 };
@@ -173,7 +173,7 @@ async fn half_approved(deployment: &Deployment, redis: &mut Redis) -> Proposal {
     let first = deployment.operator("o1");
     let proposal = first.draft(&deployment.charter.statement, &deployment.cluster, &draft);
     first.open_proposal(&proposal).await.expect("it opens");
-    let tally = first.vote(&proposal, Verdict::Approve).await.expect("its vote").tally;
+    let tally = first.vote(&proposal, VoteChoice::Approve).await.expect("its vote").tally;
     let tally = tally.unwrap_or_default();
     assert_eq!((tally.have, tally.need), (1, 2), "it waits for votes");
     proposal
@@ -201,7 +201,7 @@ async fn a_proposal_is_superseded_without_effect_once_sentinel_has_failed_over()
     .await;
     service_is(&deployment, MemberState::Up).await;
     // The late vote would be enough, were there anything left to do.
-    drop(deployment.operator("o2").vote(&proposal, Verdict::Approve).await);
+    drop(deployment.operator("o2").vote(&proposal, VoteChoice::Approve).await);
     let first = deployment.operator("o1");
     let found = wait::until_or(WITHIN, async || {
         let found = first.proposal(&proposal.id()).await.ok().flatten()?;
@@ -210,7 +210,7 @@ async fn a_proposal_is_superseded_without_effect_once_sentinel_has_failed_over()
     .await;
     let known = first.proposal(&proposal.id()).await;
     assert!(found.is_some(), "not superseded: {known:#?}\n{}", deployment.logs());
-    let late = deployment.operator("o3").vote(&proposal, Verdict::Approve).await;
+    let late = deployment.operator("o3").vote(&proposal, VoteChoice::Approve).await;
     assert!(late.is_err_and(|error| reason(&error).is_some()), "a vote on what has ended");
 
     deployment.certified(2).await;
@@ -242,7 +242,7 @@ async fn with_the_sentinels_stopped_the_same_votes_execute_the_action_once() {
     let proposal = half_approved(&deployment, &mut redis).await;
     // The executor has to be ready now. It is an observer too, so its vote may be the second one.
     std::fs::remove_file(deployment.root.join("effects-n2.unready")).expect("the marker");
-    if let Err(refused) = deployment.operator("o2").vote(&proposal, Verdict::Approve).await {
+    if let Err(refused) = deployment.operator("o2").vote(&proposal, VoteChoice::Approve).await {
         assert!(refused.to_string().contains("has ended: decided"), "{refused}");
     }
     let first = deployment.operator("o1");

@@ -21,7 +21,7 @@ use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::log::trust::{Anchor, Trust};
 use quorate_node::playbook::Playbook;
 use zeroize::Zeroizing;
@@ -216,7 +216,7 @@ impl World {
             .filter(|id| local || own.as_deref() != Some(*id))
             .map(|id| note_signer("agent", id));
         let operators = ["ana", "ben", "chen"].map(|id| note_signer("operator", id));
-        let vote = Vote::on(proposal, Verdict::Approve);
+        let vote = Vote::on(proposal, VoteChoice::Approve);
         let lines = observers.chain(operators).map(|signer| signer.sign(&vote)).collect();
         Signed::new(vote, lines)
     }

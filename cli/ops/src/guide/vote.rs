@@ -5,7 +5,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote, VoteChoice};
 use quorate_node::voter::vote::GuardError;
 use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
@@ -24,7 +24,7 @@ use crate::session::Session;
 use crate::signing::Signer;
 
 /// Returns the earlier verdict, if the guard refused because of one.
-fn signed_before(error: &GuardError) -> Option<Verdict> {
+fn signed_before(error: &GuardError) -> Option<VoteChoice> {
     let GuardError::SignedOtherwise { before, .. } = error else { return None };
     Vote::parse(before).ok().map(|vote| vote.verdict)
 }
@@ -34,7 +34,7 @@ fn signed_before(error: &GuardError) -> Option<Verdict> {
 pub fn signed(
     signer: &Signer,
     proposal: &Proposal,
-    verdict: Verdict,
+    verdict: VoteChoice,
     console: &dyn Console,
 ) -> Result<Signed<Vote>, Failure> {
     check_time_to_live(proposal).map_err(|mut failure| {
@@ -60,7 +60,7 @@ pub fn signed(
 /// Votes on the proposal `id`. With `stays_off`, the operator has attested what it says of hosts.
 pub async fn cast(
     id: &str,
-    verdict: Verdict,
+    verdict: VoteChoice,
     stays_off: bool,
     submit: &Submission,
     console: &dyn Console,
@@ -71,7 +71,7 @@ pub async fn cast(
 async fn cast_after(
     review: Option<Review<'_>>,
     id: &str,
-    verdict: Verdict,
+    verdict: VoteChoice,
     stays_off: bool,
     submit: &Submission,
     console: &dyn Console,
@@ -83,7 +83,7 @@ async fn cast_after(
         successor::to_vote_on(&session, id, signer.vkey(), |it| console.explain(&it.describe()))
             .await?;
     let (statement, shown) = fetch(&session, &id).await?;
-    if verdict == Verdict::Approve {
+    if verdict == VoteChoice::Approve {
         let has_ended = shown.leaf_index.is_some();
         let preflights = before_vote(&session, &statement, shown, console).await?;
         if !has_ended {
@@ -158,7 +158,7 @@ pub async fn approve_own(
 ) -> Result<(), Failure> {
     let id = proposal.id().to_string();
     let voting = async {
-        let note = signed(signer, proposal, Verdict::Approve, console)?.to_bytes();
+        let note = signed(signer, proposal, VoteChoice::Approve, console)?.to_bytes();
         let request = SubmitVoteRequest { note, ..SubmitVoteRequest::default() };
         Ok::<_, Failure>(session.client.submit_vote(request).await?.tally)
     };
@@ -250,7 +250,7 @@ pub(super) async fn approve_after(
     console: &dyn Console,
 ) -> Result<(), Failure> {
     let submit = Submission { wait: None, ..submit.clone() };
-    match Box::pin(cast_after(review, id, Verdict::Approve, true, &submit, console)).await {
+    match Box::pin(cast_after(review, id, VoteChoice::Approve, true, &submit, console)).await {
         // The other votes were enough, or the proposal has ended; what follows says which.
         Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => Ok(()),
         voted => voted.map(drop),

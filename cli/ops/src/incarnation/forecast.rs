@@ -7,7 +7,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::note::SignatureLine;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Command, Ledger, Machine, Outcome, Rejection};
 
 use super::host::refused;
@@ -64,7 +64,7 @@ impl Forecast {
     pub(super) fn decide(&mut self, abandon: &Proposal) -> Result<Vec<Rejection>, Rejection> {
         self.apply(Body::Open(abandon.clone()))?;
         let lines = placeholders(self.ledger().charter());
-        self.apply(Body::Vote(Signed::new(Vote::on(abandon, Verdict::Approve), lines)))?;
+        self.apply(Body::Vote(Signed::new(Vote::on(abandon, VoteChoice::Approve), lines)))?;
         let status = self.machine.standing(self.now, &abandon.id());
         let waits = status.map(|status| status.waiting_for).unwrap_or_default();
         self.now = waits.iter().filter_map(Rejection::next_allowed).fold(self.now, LogTime::max);

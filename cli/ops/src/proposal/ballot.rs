@@ -6,7 +6,7 @@ use quorate_attest::note::SignatureLine;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::voter::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{OpenProposalRequest, ProposalState, SubmitVoteRequest};
@@ -114,14 +114,14 @@ impl Ballot {
         let Some(votes) = &self.votes else { return Ok(Vec::new()) };
         let keys = votes.verify_strict(Signatures::Verify, |it| charter.operator_of_line(it));
         let keys =
-            keys.ok().filter(|_| votes.statement == Vote::on(&self.proposal, Verdict::Approve));
+            keys.ok().filter(|_| votes.statement == Vote::on(&self.proposal, VoteChoice::Approve));
         let keys = keys.ok_or("has an invalid approval")?;
         Ok(keys.into_iter().map(|key| key.name().clone()).collect())
     }
 
     /// Adds an operator's approval, which `guard` records first. Signing twice changes nothing.
     pub(crate) fn approve(&mut self, signer: &Signer, guard: &Guard) -> Result<(), Failure> {
-        self.add(&guard.sign_vote_on(signer.inner(), &self.proposal, Verdict::Approve)?);
+        self.add(&guard.sign_vote_on(signer.inner(), &self.proposal, VoteChoice::Approve)?);
         Ok(())
     }
 

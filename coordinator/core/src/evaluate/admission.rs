@@ -11,7 +11,7 @@ use quorate_attest::charter::{Charter, Version};
 use quorate_attest::history::LeafRefused;
 use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::ledger::Ledger;
 use crate::message::command::{Body, MachineVersion};
@@ -65,10 +65,10 @@ fn waits_for_upgrade(ledger: &Ledger, body: &Body) -> bool {
 fn check_not_rejected(state: &State, ledger: &Ledger, vote: &Vote) -> Result<(), Rejection> {
     let charter = ledger.charter();
     let Some(open) = state.open.get(&vote.proposal) else { return Ok(()) };
-    let rejecters = open.votes().voters(Verdict::Reject);
+    let rejecters = open.votes().voters(VoteChoice::Reject);
     let rejected = rejecters.filter(|name| charter.operator(name).is_some()).count();
     let operators = charter.operator.len();
-    if vote.verdict != Verdict::Approve
+    if vote.verdict != VoteChoice::Approve
         || charter.has_parties()
         || 2 * rejected < operators
         || mutant::is("old-tally-outvotes-operators")

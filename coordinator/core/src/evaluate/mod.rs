@@ -16,7 +16,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::quorum::{Electorate, Tally};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::ledger::Ledger;
 use crate::message::outcome::ProposalStatus;
@@ -58,8 +58,8 @@ impl Count {
         ProposalStatus {
             may_vote: self.may_vote.into(),
             tally: self.tally,
-            approved_by: voters(Verdict::Approve),
-            rejected_by: voters(Verdict::Reject),
+            approved_by: voters(VoteChoice::Approve),
+            rejected_by: voters(VoteChoice::Reject),
             approved: open.approved(),
             waiting_for: blockers(&context(state, ledger, &state.observations, open, now)),
             budget: ledger.budget_left(open.proposal(), now),
@@ -116,7 +116,8 @@ fn declaration_before(state: &State, ledger: &Ledger, start: &OpenProposal) -> O
 /// approved it, because any party can open a proposal (*consent*).
 fn may_hold_others_back(ledger: &Ledger, open: &OpenProposal) -> bool {
     let charter = ledger.charter();
-    !charter.has_parties() || charter.includes_honest_party(open.votes().voters(Verdict::Approve))
+    !charter.has_parties()
+        || charter.includes_honest_party(open.votes().voters(VoteChoice::Approve))
 }
 
 /// Returns an operator's approved proposal for the slot of `cluster` whose blockers all satisfy `only`
@@ -242,7 +243,7 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
         })
     };
     let is_lost = || {
-        let is_unopposed = open.number_of(Verdict::Reject) == 0
+        let is_unopposed = open.number_of(VoteChoice::Reject) == 0
             && ledger.history().equivocators(&open.id()).is_empty();
         if is_unopposed {
             electorate.everybody().is_lost()
@@ -250,9 +251,9 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
             Count::of(ledger, open, &electorate).tally.is_lost()
         }
     };
-    *vote == open.vote(Verdict::Approve)
+    *vote == open.vote(VoteChoice::Approve)
         && !lines.is_empty()
-        && open.number_of(Verdict::Approve) + lines.len() <= ledger.charter().version().limits().votes
+        && open.number_of(VoteChoice::Approve) + lines.len() <= ledger.charter().version().limits().votes
         && lines.iter().all(is_first_vote)
         // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
         && !is_lost()

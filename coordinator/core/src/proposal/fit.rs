@@ -13,7 +13,7 @@ use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote, VoteChoice};
 
 use crate::ledger::Ledger;
 use crate::message::rejection::Rejection;
@@ -72,9 +72,9 @@ pub(crate) fn approvals(ledger: &Ledger, open: &OpenProposal) -> Votes {
     // A first start rests on the approval of every agent.
     let is_first = StartKind::of(ledger.charter(), open.proposal()) == Some(StartKind::First);
     let mut excess = if is_first { 0 } else { excess(ledger, open, 0) };
-    let Some(electorate) = open.electorate(ledger) else { return open.note(Verdict::Approve) };
+    let Some(electorate) = open.electorate(ledger) else { return open.note(VoteChoice::Approve) };
     let nobody = BTreeSet::new();
-    note_within(open, Verdict::Approve, &mut excess, |dropped, kept| {
+    note_within(open, VoteChoice::Approve, &mut excess, |dropped, kept| {
         !electorate.operators.contains(dropped) && electorate.tally(kept, &nobody, &nobody).is_won()
     })
 }
@@ -87,14 +87,14 @@ pub(crate) fn void_notes(
     veto: Option<&Signed<Veto>>,
 ) -> (Votes, Votes) {
     let mut excess = excess(ledger, open, veto.map_or(0, |veto| veto.to_bytes().len()));
-    let approve = note_within(open, Verdict::Approve, &mut excess, |_, _| true);
+    let approve = note_within(open, VoteChoice::Approve, &mut excess, |_, _| true);
     let is_lost = |rejecters: &BTreeSet<KeyName>| {
         let equivocators = ledger.history().equivocators(&open.id());
         let nobody = BTreeSet::new();
         open.electorate(ledger)
             .is_some_and(|it| it.tally(&nobody, rejecters, &equivocators).is_lost())
     };
-    let reject = note_within(open, Verdict::Reject, &mut excess, |_, kept| {
+    let reject = note_within(open, VoteChoice::Reject, &mut excess, |_, kept| {
         cause != VoidCause::Rejected || is_lost(kept)
     });
     (approve, reject)
@@ -113,7 +113,7 @@ fn excess(ledger: &Ledger, open: &OpenProposal, more: usize) -> usize {
 /// `may_drop` receives the key to drop and the keys that would remain.
 fn note_within(
     open: &OpenProposal,
-    verdict: Verdict,
+    verdict: VoteChoice,
     excess: &mut usize,
     may_drop: impl Fn(&KeyName, &BTreeSet<KeyName>) -> bool,
 ) -> Votes {

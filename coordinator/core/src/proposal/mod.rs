@@ -20,7 +20,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::ledger::Ledger;
 use crate::message::rejection::{Rejection, override_command};
@@ -82,7 +82,7 @@ impl OpenProposal {
     }
 
     /// Returns the statement that a validator signs to vote `verdict`.
-    pub(crate) fn vote(&self, verdict: Verdict) -> Vote {
+    pub(crate) fn vote(&self, verdict: VoteChoice) -> Vote {
         Vote::on_known(self.id(), self.proposal(), verdict)
     }
 
@@ -126,7 +126,7 @@ impl OpenProposal {
     }
 
     /// Counts a key's first vote.
-    pub(crate) fn count(&mut self, name: KeyName, verdict: Verdict, line: &SignatureLine) {
+    pub(crate) fn count(&mut self, name: KeyName, verdict: VoteChoice, line: &SignatureLine) {
         self.votes.insert(name, verdict, line.key_id, &line.payload);
     }
 
@@ -143,12 +143,12 @@ impl OpenProposal {
 
     /// Returns the keys that voted `verdict`.
     #[must_use]
-    pub fn voters(&self, verdict: Verdict) -> BTreeSet<KeyName> {
+    pub fn voters(&self, verdict: VoteChoice) -> BTreeSet<KeyName> {
         self.votes.voters(verdict).cloned().collect()
     }
 
     /// Returns how many keys voted `verdict`.
-    pub(crate) fn number_of(&self, verdict: Verdict) -> usize {
+    pub(crate) fn number_of(&self, verdict: VoteChoice) -> usize {
         self.votes.voters(verdict).count()
     }
 
@@ -159,7 +159,7 @@ impl OpenProposal {
 
     /// Returns the signed note of one verdict for a leaf, if it has any votes.
     #[must_use]
-    pub fn note(&self, verdict: Verdict) -> Option<Signed<Vote>> {
+    pub fn note(&self, verdict: VoteChoice) -> Option<Signed<Vote>> {
         let lines = self.votes.lines(verdict);
         (!lines.is_empty()).then(|| Signed::new(self.vote(verdict), lines))
     }

@@ -7,7 +7,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::KeyName;
 use quorate_attest::key::KeyId;
 use quorate_attest::note::SignatureLine;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 /// The payload of a line that was verified.
 const SIGNATURE_BYTES: usize = 64;
@@ -16,7 +16,7 @@ const SIGNATURE_BYTES: usize = 64;
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
     /// Strictly ascending by name.
-    said: Vec<(KeyName, Verdict)>,
+    said: Vec<(KeyName, VoteChoice)>,
     /// For each of these, its key id and its part of `payloads`.
     signatures: Vec<(KeyId, Range<usize>)>,
     payloads: Vec<u8>,
@@ -24,26 +24,26 @@ pub(crate) struct Votes {
 
 impl Votes {
     /// Returns every key's verdict, ascending by name.
-    pub(crate) fn said(&self) -> &[(KeyName, Verdict)] {
+    pub(crate) fn said(&self) -> &[(KeyName, VoteChoice)] {
         &self.said
     }
 
     /// Returns the keys that voted `verdict`, ascending.
-    pub(crate) fn voters(&self, verdict: Verdict) -> impl Iterator<Item = &KeyName> {
+    pub(crate) fn voters(&self, verdict: VoteChoice) -> impl Iterator<Item = &KeyName> {
         self.said.iter().filter(move |(_, said)| *said == verdict).map(|(name, _)| name)
     }
 
-    pub(crate) fn of(&self, name: &KeyName) -> Option<(Verdict, SignatureLine)> {
+    pub(crate) fn of(&self, name: &KeyName) -> Option<(VoteChoice, SignatureLine)> {
         let entry = self.entries().nth(self.find(name).ok()?)?;
         Some((entry.1, line(entry)))
     }
 
-    pub(crate) fn lines(&self, verdict: Verdict) -> Vec<SignatureLine> {
+    pub(crate) fn lines(&self, verdict: VoteChoice) -> Vec<SignatureLine> {
         self.entries().filter(|(_, said, ..)| *said == verdict).map(line).collect()
     }
 
     /// Counts a key, unless it has voted.
-    pub(crate) fn insert(&mut self, name: KeyName, verdict: Verdict, id: KeyId, payload: &[u8]) {
+    pub(crate) fn insert(&mut self, name: KeyName, verdict: VoteChoice, id: KeyId, payload: &[u8]) {
         let Err(at) = self.find(&name) else { return };
         let start = self.payloads.len();
         self.payloads.extend_from_slice(payload);
@@ -71,7 +71,7 @@ impl Votes {
 }
 
 /// One vote as a snapshot has it: name, verdict, key id, payload.
-type Entry<'a> = (&'a KeyName, Verdict, [u8; 4], &'a [u8]);
+type Entry<'a> = (&'a KeyName, VoteChoice, [u8; 4], &'a [u8]);
 
 fn line((name, _, id, payload): Entry<'_>) -> SignatureLine {
     let (name, key_id) = (name.as_str().to_owned(), KeyId::from_bytes(id));
@@ -111,7 +111,8 @@ impl BorshSerialize for Votes {
 
 impl BorshDeserialize for Votes {
     fn deserialize_reader<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Self> {
-        let mut entries = Vec::<(KeyName, Verdict, [u8; 4], Vec<u8>)>::deserialize_reader(reader)?;
+        let mut entries =
+            Vec::<(KeyName, VoteChoice, [u8; 4], Vec<u8>)>::deserialize_reader(reader)?;
         // Hostile bytes must not have every entry inserted at the front.
         entries.sort_unstable();
         let mut votes = Self::default();

@@ -13,7 +13,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
 use crate::observation::{Health, Observations, Observers, Seen, health, is_idle, seen};
@@ -24,7 +24,7 @@ pub(crate) struct ProposalProgress<'a> {
     pub(crate) opened: Option<LogTime>,
     pub(crate) approved: Option<LogTime>,
     /// The votes that count, ascending by name.
-    pub(crate) votes: &'a [(KeyName, Verdict)],
+    pub(crate) votes: &'a [(KeyName, VoteChoice)],
     /// Backups that other open proposals and unresolved decisions of the cluster name.
     pub(crate) pinned: BTreeSet<Word>,
     /// For an automatic proposal: an operator's that comes first.
@@ -103,7 +103,7 @@ impl Context<'_> {
 
     /// Returns whether this key's approval counts for it.
     pub(crate) fn is_approved_by(&self, name: &KeyName) -> bool {
-        let wanted = (name, Verdict::Approve);
+        let wanted = (name, VoteChoice::Approve);
         self.circumstances.votes.binary_search_by_key(&wanted, |(by, said)| (by, *said)).is_ok()
     }
 

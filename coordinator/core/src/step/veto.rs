@@ -14,7 +14,7 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Veto};
+use quorate_attest::vote::{Veto, VoteChoice};
 
 use crate::evaluate;
 use crate::message::outcome::{Novelty, Outcome};
@@ -46,7 +46,7 @@ impl Step<'_> {
                 all.extend(earlier.lines.iter().cloned());
             }
         }
-        let approvers = open.voters(Verdict::Approve);
+        let approvers = open.voters(VoteChoice::Approve);
         let Some(cause) = effect_of_vetoes(charter, proposal, &signers, &approvers) else {
             lines.retain(|signer, _| count_vetoes(charter, proposal, [signer]) > 0);
             if lines.is_empty() {

@@ -8,7 +8,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote, VoteChoice};
 use quorate_core::Body;
 
 use super::charter::charter_text;
@@ -19,7 +19,7 @@ impl World {
         self.proposals.get(name).map_or_else(|| ProposalId::of_text(name), Proposal::id)
     }
 
-    pub(crate) fn vote(&self, proposal: &str, verdict: Verdict, by: &[&str]) -> Body {
+    pub(crate) fn vote(&self, proposal: &str, verdict: VoteChoice, by: &[&str]) -> Body {
         let vote = Vote::on(&self.proposals[proposal], verdict);
         let lines = by.iter().map(|id| signer(id).sign(&vote)).collect();
         Body::Vote(Signed::new(vote, lines))

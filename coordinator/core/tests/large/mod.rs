@@ -4,7 +4,7 @@ use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signatures;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::{Body, Rejection};
 
 use crate::common::{CheckLevel, Draft, World, signer};
@@ -37,14 +37,14 @@ fn ban(world: &mut World, padding: usize) -> Proposal {
 }
 
 /// Opens a ban whose leaf cannot hold all votes, and lets every added agent vote in one note.
-fn voted(verdict: Verdict) -> World {
+fn voted(verdict: VoteChoice) -> World {
     let mut world = world(&[]);
     let proposal = ban(&mut world, 90);
     world.apply(Body::Open(proposal)).outcome.expect("it opens");
     let voters = added();
     let voters: Vec<&str> = voters.iter().map(String::as_str).collect();
     world.apply(world.vote("ban", verdict, &voters)).outcome.expect("the votes count");
-    if verdict == Verdict::Reject {
+    if verdict == VoteChoice::Reject {
         world.apply(world.vote("ban", verdict, &["ana", "ben"])).outcome.expect("it is lost");
     }
     world
@@ -58,7 +58,7 @@ fn last_leaf(world: &World) -> Leaf {
 
 #[test]
 fn a_large_decision_keeps_the_approvals_that_it_needs() {
-    let mut world = voted(Verdict::Approve);
+    let mut world = voted(VoteChoice::Approve);
     for agent in added() {
         world.apply(world.observe("c", &agent, 1, 0, &["a:up"])).outcome.expect("it is heard");
     }
@@ -69,9 +69,9 @@ fn a_large_decision_keeps_the_approvals_that_it_needs() {
 
 #[test]
 fn a_large_proposal_can_be_vetoed_or_rejected_after_everybody_voted() {
-    let mut approved = voted(Verdict::Approve);
+    let mut approved = voted(VoteChoice::Approve);
     approved.apply(approved.veto("ban", "ben")).outcome.expect("it is vetoed");
-    let ends = [(approved, VoidCause::Vetoed), (voted(Verdict::Reject), VoidCause::Rejected)];
+    let ends = [(approved, VoidCause::Vetoed), (voted(VoteChoice::Reject), VoidCause::Rejected)];
     for (world, cause) in ends {
         let Leaf::Void(void) = last_leaf(&world) else { panic!("it did not end") };
         assert_eq!(void.cause, cause);
@@ -94,7 +94,7 @@ fn a_log_of_version_1_keeps_its_limits() {
     assert!(matches!(refused, Err(Rejection::Malformed { .. })), "{refused:?}");
 
     // A released program could not read this leaf, so the log of version 1 does not take it.
-    let leaf = last_leaf(&voted(Verdict::Reject));
+    let leaf = last_leaf(&voted(VoteChoice::Reject));
     let history = world.machine.state().ledger().expect("founded").history();
     let refused = history.judge(&leaf, Signatures::Trust).expect_err("it is too large").to_string();
     assert!(refused.contains("more than"), "{refused}");

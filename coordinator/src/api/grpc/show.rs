@@ -11,7 +11,7 @@ use quorate_attest::{
     proposal::Proposal,
     quorum::{Tally, TallyResult},
     text::Statement as _,
-    vote::Verdict,
+    vote::VoteChoice,
 };
 use quorate_core::{
     BudgetLeft, Health, Machine, Observers, OpenProposal, ProposalStatus, Rejection, health,
@@ -221,8 +221,8 @@ pub(crate) fn open_proposal(
     shown.approved = open.approved().map(Into::into);
     if full {
         let note = |verdict| open.note(verdict).map(|note| note.to_bytes()).unwrap_or_default();
-        shown.approve_note = note(Verdict::Approve);
-        shown.reject_note = note(Verdict::Reject);
+        shown.approve_note = note(VoteChoice::Approve);
+        shown.reject_note = note(VoteChoice::Reject);
         let evaluated =
             |signed| pb::Preflight::evaluated(signed, AcceptedLoss::of(open.proposal()));
         shown.preflights = machine.state().preflights(&open.id()).iter().map(evaluated).collect();

@@ -1,7 +1,7 @@
 //! The gauges of the members' readings and backups. An unknown value has no series.
 
 use metrics::gauge;
-use quorate_attest::{id::ClusterId, reading::Verdict};
+use quorate_attest::{id::ClusterId, reading::ClusterHealth};
 use quorate_proto::{
     pb::v1::{ClusterReading, MemberReading, MemberRole},
     wkt::Timestamp,
@@ -32,7 +32,7 @@ pub(super) fn record(cluster: &ClusterReading) {
     }
 }
 
-pub(super) fn record_verdict(cluster: &ClusterId, verdict: &Verdict) {
+pub(super) fn record_verdict(cluster: &ClusterId, verdict: &ClusterHealth) {
     let labels = [
         ("cluster", cluster.to_string()),
         ("state", verdict.state.to_string()),

@@ -21,7 +21,7 @@ use quorate_attest::{
     proposal::Proposal,
     remediation::Kind,
     signed::Signed,
-    vote::{Verdict, Veto, Vote},
+    vote::{Veto, Vote, VoteChoice},
 };
 use quorate_coordinator::{
     Config, Coordinator, Running,
@@ -274,7 +274,7 @@ impl Deployment {
     }
 
     /// An approving or rejecting vote, signed by one validator.
-    pub(crate) fn vote(&self, proposal: &Proposal, verdict: Verdict, voter: &str) -> Vec<u8> {
+    pub(crate) fn vote(&self, proposal: &Proposal, verdict: VoteChoice, voter: &str) -> Vec<u8> {
         let signer = self.operators.get(voter).or_else(|| self.agents.get(voter)).unwrap();
         signer.signed(Vote::on(proposal, verdict)).to_bytes()
     }

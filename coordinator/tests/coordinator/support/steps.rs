@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_attest::{proposal::Proposal, text::Statement as _, vote::Verdict};
+use quorate_attest::{proposal::Proposal, text::Statement as _, vote::VoteChoice};
 use quorate_coordinator::Running;
 use quorate_platform::identity::Role;
 use quorate_proto::{
@@ -66,7 +66,7 @@ pub(crate) async fn decide(deployment: &Deployment, client: &Client, nonce: u8) 
     assert_eq!(opened.proposal.unwrap().id, proposal.id().to_string());
     let mut last = None;
     for voter in ["n2", "n3"] {
-        let note = deployment.vote(&proposal, Verdict::Approve, voter);
+        let note = deployment.vote(&proposal, VoteChoice::Approve, voter);
         let request = SubmitVoteRequest { note, ..Default::default() };
         last = Some(client.submit_vote(request).await.unwrap());
     }

@@ -15,7 +15,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
-use crate::action::{Action, Measure, Verdict};
+use crate::action::{Action, Measure, MeasuredEffect};
 use crate::log::trust::{Isolation, Succession};
 use crate::member::text::list;
 use crate::probe::{self, detect::Agreement};
@@ -41,7 +41,7 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) fn add_to(self, mut verdict: Verdict, may_worsen: bool) -> Verdict {
+    pub(super) fn add_to(self, mut verdict: MeasuredEffect, may_worsen: bool) -> MeasuredEffect {
         // Positions do not show damaged content, so they cannot bound the harm that an adapter found.
         let unseen = if verdict.effect == Effect::Harmful { Loss::UNKNOWN } else { Loss::NONE };
         let loss = self.loss.map(|loss| loss.or(unseen));
@@ -74,7 +74,7 @@ impl Findings {
         if loss.is_some_and(|it| it.has_unknown) {
             after = after.with(EXTENT, value(extent));
         }
-        Verdict { effect: verdict.effect, after, difference: said.join("; ") }
+        MeasuredEffect { effect: verdict.effect, after, difference: said.join("; ") }
     }
 }
 
@@ -449,7 +449,8 @@ mod tests {
         ] {
             let faults = fault.into_iter().map(|it| (it, "fault".to_owned())).collect();
             let findings = Findings { loss: fall.parse().ok(), faults, ..Findings::default() };
-            let verdict = findings.add_to(Verdict { effect, ..Verdict::unmeasured("seen") }, true);
+            let verdict = findings
+                .add_to(MeasuredEffect { effect, ..MeasuredEffect::unmeasured("seen") }, true);
             assert_eq!(verdict.after.get(LOSS).value(), Some(loss), "{effect:?}, fall {fall}");
             let said = verdict.difference;
             let extent = if loss.ends_with("unknown") { " (unbounded)" } else { "" };

@@ -25,7 +25,7 @@ use self::baseline::LIVE;
 use self::judge::{Findings, Judge};
 use super::{Executor, VerifiedDecision};
 use crate::action::role::Starts;
-use crate::action::{Action, Verdict, Witness, fencing};
+use crate::action::{Action, MeasuredEffect, Witness, fencing};
 
 /// The time that a cluster gets to settle: to elect a leader, or for a follower to connect.
 const SETTLE: Duration = Duration::from_secs(20);
@@ -42,9 +42,9 @@ impl Executor {
     pub(super) async fn judge_cluster(
         &self,
         (order, witness): (&VerifiedDecision, &Witness),
-        verdict: Verdict,
+        verdict: MeasuredEffect,
         since: LogTime,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let (view, readings) = (self.view.borrow().clone(), self.readings());
         let history = view.history().filter(|_| order.orders == Orders::Action);
         let own = history.and_then(|it| Some((it, &it.charter().agent(&self.name)?.member)));
@@ -103,7 +103,7 @@ impl Executor {
             None if verdict.effect == Effect::Effective => {
                 let difference =
                     format!("no coordinator lists the readings; {}", verdict.difference);
-                Verdict { effect: Effect::Inconclusive, difference, ..verdict }
+                MeasuredEffect { effect: Effect::Inconclusive, difference, ..verdict }
             }
             None => Findings::default().add_to(verdict, false),
         }

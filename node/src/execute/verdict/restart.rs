@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 
 use super::SETTLE;
 use super::baseline::value;
-use crate::action::{Verdict, Witness};
+use crate::action::{MeasuredEffect, Witness};
 use crate::execute::{Executor, VerifiedDecision};
 use crate::member::wait::Wait;
 use crate::reading::is_needed;
@@ -46,9 +46,9 @@ impl Executor {
     pub(in crate::execute) async fn judge_restart(
         &self,
         (order, before): (&VerifiedDecision, &Witness),
-        verdict: Verdict,
+        verdict: MeasuredEffect,
         window: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let has_failed =
             verdict.effect == Effect::Ineffective && before.get(CARRIES).value().is_some();
         let Some(target) = order.decision().proposal.target_member().filter(|_| has_failed) else {
@@ -63,7 +63,7 @@ impl Executor {
                      before the restart; {}",
                     others.height, verdict.difference
                 );
-                return Verdict { effect: Effect::Harmful, difference, ..verdict };
+                return MeasuredEffect { effect: Effect::Harmful, difference, ..verdict };
             }
             if !wait.again().await {
                 return verdict;

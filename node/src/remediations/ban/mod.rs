@@ -26,8 +26,8 @@ use self::lists::BANNED;
 pub(crate) use self::lists::Lists;
 use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Finding, Measure, Observation, Order,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, Finding, Measure, MeasuredEffect,
+    Observation, Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::member::text::list;
 use crate::member::wait::Wait;
@@ -81,17 +81,17 @@ pub(crate) enum Publication {
 }
 
 /// Returns the verdict on a list in the wanted state, by the publications that it lets through.
-fn by_publication(shown: Publication, after: Witness, listed: String) -> Verdict {
+fn by_publication(shown: Publication, after: Witness, listed: String) -> MeasuredEffect {
     let (effect, seen) = match shown {
         Publication::NotAsked => {
-            return Verdict { effect: Effect::Effective, after, difference: listed };
+            return MeasuredEffect { effect: Effect::Effective, after, difference: listed };
         }
         Publication::Works(seen) | Publication::Unrelated(seen) => (Effect::Effective, seen),
         Publication::ShutsOut(seen) => (Effect::Harmful, seen),
         Publication::Unseen(seen) => (Effect::Inconclusive, seen),
     };
     let after = after.with(PUBLICATION, Measure::Value(seen.clone()));
-    Verdict { effect, after, difference: format!("{listed}; {seen}") }
+    MeasuredEffect { effect, after, difference: format!("{listed}; {seen}") }
 }
 
 /// A list of banned peers that a server keeps.
@@ -250,7 +250,7 @@ impl<L: BanList> BanAdapter<L> {
     }
 
     /// Waits for the server to apply the change, then verifies the list and its effect on publications.
-    async fn judge(&self, prepared: &Prepared, entry: &str, deadline: Duration) -> Verdict {
+    async fn judge(&self, prepared: &Prepared, entry: &str, deadline: Duration) -> MeasuredEffect {
         let wanted = wanted(prepared.action.kind);
         let before = Lists::of(&prepared.witness);
         let wait = Wait::at_most(self.list.patience().min(deadline), self.list.patience() / 8);
@@ -280,11 +280,11 @@ impl<L: BanList> BanAdapter<L> {
                 "still banned, or not back on the allow list,"
             };
             let difference = format!("{entry} is {state} after the write");
-            return Verdict { effect: Effect::Ineffective, after: witness, difference };
+            return MeasuredEffect { effect: Effect::Ineffective, after: witness, difference };
         }
         if !lost.is_empty() {
             let difference = format!("the write removed other entries: {}", list(lost));
-            return Verdict { effect: Effect::Harmful, after: witness, difference };
+            return MeasuredEffect { effect: Effect::Harmful, after: witness, difference };
         }
         let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());
         let shown =
@@ -304,8 +304,8 @@ fn not_banned(entry: &str, lists: &Lists) -> Precondition {
     Precondition::of("not-banned", fact)
 }
 
-fn inconclusive(after: Witness, difference: String) -> Verdict {
-    Verdict { effect: Effect::Inconclusive, after, difference }
+fn inconclusive(after: Witness, difference: String) -> MeasuredEffect {
+    MeasuredEffect { effect: Effect::Inconclusive, after, difference }
 }
 
 #[async_trait]
@@ -375,10 +375,10 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         match self.list.entry(&prepared.action.target) {
             Ok(entry) => self.judge(prepared, &entry, deadline).await,
-            Err(why) => Verdict::unmeasured(why),
+            Err(why) => MeasuredEffect::unmeasured(why),
         }
     }
 

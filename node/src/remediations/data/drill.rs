@@ -11,8 +11,8 @@ use quorate_attest::remediation::Kind;
 
 use super::{Backup, Backups, Progress};
 use crate::action::{
-    Action, Adapter, Description, Execution, Interruption, Measure, Observation, Order, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Interruption, Measure, MeasuredEffect, Observation,
+    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Drill]);
@@ -103,13 +103,13 @@ impl Adapter for TestRestore {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
         let backup = match self.witnessed(prepared).await {
             Ok(backup) => backup,
             // Nothing can have changed, so there is no reason to keep the slot.
             Err(difference) => {
                 let after = Witness::default();
-                return Verdict { effect: Effect::Ineffective, after, difference };
+                return MeasuredEffect { effect: Effect::Ineffective, after, difference };
             }
         };
         let before = prepared.witness.get(VERIFIED).value().and_then(|it| it.parse::<u64>().ok());
@@ -119,7 +119,7 @@ impl Adapter for TestRestore {
             (Effect::Ineffective, "has not passed")
         };
         let difference = format!("backup {} {verb} a test restore", backup.digest);
-        Verdict { effect, after: witness(Some(&backup)), difference }
+        MeasuredEffect { effect, after: witness(Some(&backup)), difference }
     }
 
     fn progress(&self) -> Option<String> {

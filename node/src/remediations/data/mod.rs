@@ -64,8 +64,8 @@ use self::system::System;
 use crate::action::DiskError;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameters,
-    PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
+    Order, Parameters, PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::member::service::Service;
 use crate::member::site::Site;
@@ -164,7 +164,7 @@ impl Adapter for Data {
         execution
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         Box::pin(self.judge(prepared, deadline)).await
     }
 

@@ -19,7 +19,9 @@ use super::request::Request;
 use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
-use crate::action::{Execution, Interruption, Order, Precondition, Prepared, Verdict, Witness};
+use crate::action::{
+    Execution, Interruption, MeasuredEffect, Order, Precondition, Prepared, Witness,
+};
 use crate::host::patience;
 use crate::member::service::{MANAGERS, Service};
 use crate::probe;
@@ -295,11 +297,15 @@ impl Data {
     }
 
     /// Verifies that the new data is in place and that the member serves it.
-    pub(super) async fn judge(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    pub(super) async fn judge(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let (effect, difference) = self.effect(prepared, Instant::now() + deadline / 2).await;
         let position = self.system.position(ASK.min(deadline / 4)).await;
         let after = Witness::default().with("position", measure(position));
-        Verdict { effect, after: after.with("result", measure(Some(&difference))), difference }
+        MeasuredEffect {
+            effect,
+            after: after.with("result", measure(Some(&difference))),
+            difference,
+        }
     }
 
     async fn effect(&self, prepared: &Prepared, end: Instant) -> (Effect, String) {

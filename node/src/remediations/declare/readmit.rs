@@ -16,9 +16,9 @@ use quorate_attest::remediation::Kind;
 use quorate_proto::shell;
 
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Measure, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict,
-    Witness, plan_of,
+    Action, Adapter, ConditionResult, Description, Execution, Measure, MeasuredEffect, Observation,
+    Order, Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
+    plan_of,
 };
 use crate::host::{Contents, GateConfig, Place};
 
@@ -298,7 +298,7 @@ impl Adapter for ReadmitAdapter {
     }
 
     /// The member may have started by now: then the directory is marked and no longer empty.
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         if let Some(joiner) = self.joiner_of(&prepared.action) {
             return joiner.verify(prepared, deadline).await;
         }
@@ -310,7 +310,7 @@ impl Adapter for ReadmitAdapter {
             (true, None) => Effect::Inconclusive,
         };
         let difference = format!("contents {}", after.get(CONTENTS));
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     }
 
     async fn clean_up(&self, prepared: &Prepared) {

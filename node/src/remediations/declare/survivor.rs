@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::action::{
-    Action, Execution, Measure, Order, PermitOffers, Precondition, Verdict, Witness,
+    Action, Execution, Measure, MeasuredEffect, Order, PermitOffers, Precondition, Witness,
 };
 use crate::member::copies::Copies;
 use crate::member::service::{MANAGERS, Service};
@@ -190,10 +190,10 @@ pub(crate) async fn verify_put_back(
     service: Option<&Service>,
     copies: &Copies,
     proposal: &ProposalId,
-) -> Verdict {
+) -> MeasuredEffect {
     let verdict = |effect, difference: String| {
         let after = Witness::default().with("member", Measure::Unreachable);
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     };
     if let Some(service) = service {
         match service.running().await {

@@ -12,8 +12,8 @@ use quorate_attest::remediation::Kind;
 
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Plan, Preflight, PrepareRefused,
-    Prepared, Verdict, fencing,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan, Preflight,
+    PrepareRefused, Prepared, fencing,
 };
 use crate::observe::agent_state::AgentState;
 
@@ -86,7 +86,7 @@ impl Adapter for FenceBeside {
         self.of(&prepared.action).execute(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.of(&prepared.action).verify(prepared, deadline).await
     }
 
@@ -104,7 +104,7 @@ impl Adapter for FenceBeside {
         prepared: &Prepared,
         proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         self.system.verify_rollback(prepared, proposal, deadline).await
     }
 }

@@ -15,8 +15,8 @@ use super::replication::Group;
 use super::survey::ReplicationSurvey;
 use crate::action::fencing::{self, ATTEST_PARAM, GATE_PARAM};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
@@ -315,7 +315,7 @@ impl Adapter for Isolate {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let (effect, difference) =
             match Box::pin(self.effect(&prepared.action, deadline * 3 / 4)).await {
                 Ok(what) => (Effect::Effective, what),
@@ -325,7 +325,7 @@ impl Adapter for Isolate {
             Some(member) => self.measure(&member).await,
             None => Witness::default(),
         };
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

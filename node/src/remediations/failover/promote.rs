@@ -20,8 +20,8 @@ use super::survey::ReplicationSurvey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
+    Order, Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::log::trust::Succession;
 use crate::member::wait::Wait;
@@ -429,7 +429,7 @@ impl Adapter for Promote {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let wait = Wait::at_most(SETTLE.min(deadline / 2), POLL * 2);
         let lost = self.lost(&prepared.action).unwrap_or_default();
         let is_at_rest = self.is_at_rest.swap(false, SeqCst);
@@ -459,13 +459,13 @@ impl Adapter for Promote {
             // Another failover must not promote a second standby while the first may yet finish.
             if effect == Effect::Ineffective && !has_primary && !is_at_rest {
                 let difference = format!("{difference}; a promotion may still be under way");
-                return Verdict {
+                return MeasuredEffect {
                     effect: Effect::Inconclusive,
                     after: survey.witness(),
                     difference,
                 };
             }
-            return Verdict { effect, after: survey.witness(), difference };
+            return MeasuredEffect { effect, after: survey.witness(), difference };
         }
     }
 

@@ -8,7 +8,7 @@ use quorate_attest::agent_statement::Effect;
 
 use super::replication::Group;
 use crate::action::role::ClusterView;
-use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
 
 impl ClusterView for Group {
     fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
@@ -26,7 +26,11 @@ impl RestartJudge for Group {
     }
 
     /// Adds nothing to the verdicts on the process and on the cluster's readings.
-    async fn after(&self, _before: &Witness, _deadline: Duration) -> Verdict {
-        Verdict { effect: Effect::Effective, after: Witness::default(), difference: String::new() }
+    async fn after(&self, _before: &Witness, _deadline: Duration) -> MeasuredEffect {
+        MeasuredEffect {
+            effect: Effect::Effective,
+            after: Witness::default(),
+            difference: String::new(),
+        }
     }
 }

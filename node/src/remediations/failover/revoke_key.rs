@@ -10,8 +10,8 @@ use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::host::program::Program;
 use crate::member::site::Site;
@@ -131,7 +131,7 @@ impl Adapter for RevokeKey {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let wait = Wait::at_most(deadline.saturating_sub(LIST), POLL);
         loop {
             let (effect, after, difference) = match self.measure(&prepared.action, LIST).await {
@@ -142,7 +142,7 @@ impl Adapter for RevokeKey {
                 Err(why) => (Effect::Inconclusive, Witness::default(), why),
             };
             if effect == Effect::Effective || !wait.again().await {
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
         }
     }

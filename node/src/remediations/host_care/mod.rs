@@ -29,8 +29,8 @@ use serde::Deserialize;
 use self::member::Member;
 use self::trial::Trial;
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::member::site::Site;
 use crate::member::text::list;
@@ -330,13 +330,13 @@ impl Adapter for HostCare {
         acted.unwrap_or_else(Execution::refused)
     }
 
-    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
         let (effect, difference) = match self.remedy(&prepared.action) {
             Ok(remedy) => Box::pin(self.judge(remedy, prepared)).await,
             Err(why) => (Effect::Inconclusive, why.to_string()),
         };
         let now = self.prepare(&prepared.action, &prepared.plan, ASK).await;
-        Verdict { effect, after: now.map(|now| now.witness).unwrap_or_default(), difference }
+        MeasuredEffect { effect, after: now.map(|now| now.witness).unwrap_or_default(), difference }
     }
 
     async fn clean_up(&self, prepared: &Prepared) {

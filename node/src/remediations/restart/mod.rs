@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Parameters, Plan, Precondition,
-    PrepareRefused, Prepared, RestartJudge, Verdict,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, RestartJudge,
 };
 
 /// The name of the condition that a validator remembers what it has signed.
@@ -93,7 +93,7 @@ impl Adapter for JudgedRestart {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let start = Instant::now();
         let process = self.restarter.verify(prepared, deadline).await;
         if process.effect != Effect::Effective {
@@ -102,7 +102,7 @@ impl Adapter for JudgedRestart {
         let left = deadline.saturating_sub(start.elapsed()).max(JUDGING_MIN);
         let data = self.judge.after(&prepared.witness, left).await;
         let parts = [data.difference, process.difference].into_iter().filter(|it| !it.is_empty());
-        Verdict {
+        MeasuredEffect {
             effect: data.effect,
             after: data.after.merged(&process.after),
             difference: parts.collect::<Vec<_>>().join("; "),

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 use crate::action::role::{MemberControl, Roles};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Halted, Interruption, Measure,
-    Observation, Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    MeasuredEffect, Observation, Order, Parameters, Plan, Precondition, PrepareRefused, Prepared,
+    Witness,
 };
 use crate::host::supervisor::KILL_GRACE_MS;
 use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
@@ -303,7 +304,7 @@ impl Adapter for ProcessAdapter {
         self.run(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let before = prepared.witness.get(PROCESS).value().map(str::to_owned);
         let settled = match self.supervisor.find() {
             Some(running) if Some(running.text()) == before => {
@@ -326,7 +327,7 @@ impl Adapter for ProcessAdapter {
             }
             Err(why) => (Effect::Ineffective, why),
         };
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use crate::action::role::{MemberControl, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Halted, Measure, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Halted, Measure, MeasuredEffect, Observation, Order,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::host::patience;
 use crate::member::service::Service;
@@ -300,13 +300,15 @@ impl Adapter for ServiceAdapter {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let settled = Box::pin(self.settles(prepared, deadline)).await;
         // The next restart has the same plan.
         self.started.send_replace(None);
         match settled {
-            Ok((effect, now, difference)) => Verdict { effect, after: now.witness(), difference },
-            Err(why) => Verdict::unmeasured(why),
+            Ok((effect, now, difference)) => {
+                MeasuredEffect { effect, after: now.witness(), difference }
+            }
+            Err(why) => MeasuredEffect::unmeasured(why),
         }
     }
 

@@ -18,8 +18,8 @@ use zbus::OwnedObjectPath;
 
 use crate::action::role::{MemberControl, Roles};
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Halted, Observation, Order,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, Halted, MeasuredEffect, Observation,
+    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::host::procfs;
 use crate::member::site::Site;
@@ -400,16 +400,16 @@ impl Adapter for SystemdAdapter {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let unit = match self.unit(&prepared.action) {
             Ok(unit) => unit,
-            Err(why) => return Verdict::unmeasured(why),
+            Err(why) => return MeasuredEffect::unmeasured(why),
         };
         match self.stays(unit, &prepared.witness, deadline).await {
             Ok((effect, state, difference)) => {
-                Verdict { effect, after: state.witness(), difference }
+                MeasuredEffect { effect, after: state.witness(), difference }
             }
-            Err(why) => Verdict::unmeasured(why),
+            Err(why) => MeasuredEffect::unmeasured(why),
         }
     }
 

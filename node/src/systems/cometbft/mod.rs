@@ -41,8 +41,8 @@ use self::snapshot::Seen;
 use crate::action::chain::{OtherState, Others};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
-    PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
+    Parameters, Plan, PrepareRefused, Prepared, RestartJudge, Witness,
 };
 use crate::member::site::Site;
 use crate::observe::agent_state::AgentState;
@@ -236,8 +236,8 @@ impl Adapter for CometAdapter {
         Execution::refused(NO_ACTION)
     }
 
-    async fn verify(&self, _prepared: &Prepared, _deadline: Duration) -> Verdict {
-        Verdict::unmeasured(NO_ACTION)
+    async fn verify(&self, _prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
+        MeasuredEffect::unmeasured(NO_ACTION)
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

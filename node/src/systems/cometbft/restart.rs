@@ -12,7 +12,7 @@ use super::reading::{CATCHING_UP, Standing};
 use super::snapshot::Look;
 use super::{CHAIN, CometAdapter, OWN_HEIGHT};
 use crate::action::role::ClusterView as _;
-use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
 use crate::host::patience;
 use crate::member::wait::Wait;
 
@@ -30,7 +30,7 @@ impl RestartJudge for CometAdapter {
         (witness, lost.into_iter().collect())
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
         // The last look and the witness follow the wait.
         let wait = patience::leave_room(deadline.saturating_sub(ASK), 2, ASK);
         let (wait, mut first) = (Wait::at_most(wait, POLL), None);
@@ -43,7 +43,7 @@ impl RestartJudge for CometAdapter {
                 break (Effect::Ineffective, why);
             }
         };
-        Verdict { effect, after: self.witness(ASK).await, difference }
+        MeasuredEffect { effect, after: self.witness(ASK).await, difference }
     }
 }
 

@@ -21,7 +21,7 @@ use super::act::Declaration;
 use super::client::CallFailed;
 use super::measure::{KeyspaceSummary, MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
-use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
+use crate::action::{Execution, Measure, MeasuredEffect, Order, Precondition, Prepared, Witness};
 use crate::host::held::exclude_starts;
 use crate::member::service::Service;
 use crate::member::text::list;
@@ -185,14 +185,14 @@ impl EtcdAdapter {
         declared: &Declaration,
         prepared: &Prepared,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let end = Instant::now() + deadline;
         let Some(was) = KeyspaceSummary::of_witness(&prepared.witness) else {
-            return Verdict::unmeasured("the witness cannot be read");
+            return MeasuredEffect::unmeasured("the witness cannot be read");
         };
         if declared.restores && !self.is_restored(prepared) {
             let (after, difference) = (Witness::default(), "the backup is not in place".to_owned());
-            return Verdict { effect: Effect::Ineffective, after, difference };
+            return MeasuredEffect { effect: Effect::Ineffective, after, difference };
         }
         // Comparing the keys scans them all, so it is not repeated once it has passed.
         let mut held = None;
@@ -204,15 +204,15 @@ impl EtcdAdapter {
                     let held = held.as_ref().map(|held| Measure::Value(held.clone()));
                     let after =
                         now.witness().with("compared", held.unwrap_or(Measure::Unreachable));
-                    Verdict { effect, after, difference }
+                    MeasuredEffect { effect, after, difference }
                 }
                 Err(why) => {
                     let after = Witness::default().with("member", Measure::Unreachable);
                     if !self.runs().await {
                         let difference = "the survivor does not run".to_owned();
-                        return Verdict { effect: Effect::Ineffective, after, difference };
+                        return MeasuredEffect { effect: Effect::Ineffective, after, difference };
                     }
-                    Verdict { effect: Effect::Inconclusive, after, difference: why }
+                    MeasuredEffect { effect: Effect::Inconclusive, after, difference: why }
                 }
             };
             let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);

@@ -16,8 +16,8 @@ use super::measure::{MemberState, nothing_is_lost, revision_of, term_of};
 use super::roster::{ASK, POLL, Roster};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{
-    Execution, Interruption, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
-    Witness,
+    Execution, Interruption, Measure, MeasuredEffect, Order, Precondition, PrepareRefused,
+    Prepared, Witness,
 };
 use crate::member::wait::Wait;
 
@@ -182,7 +182,7 @@ impl EtcdAdapter {
         name: &str,
         peer_url: &str,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         self.verify_until(prepared, deadline, |now| match now.at(peer_url) {
             Some(member) if member.is_learner => Err(format!("{name} is still a learner")),
             Some(member) if member.name != name => {
@@ -254,7 +254,7 @@ impl EtcdAdapter {
         prepared: &Prepared,
         name: &str,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         self.verify_until(prepared, deadline, |now| match chosen(now, &prepared.witness, name) {
             Some(member) => Err(format!("{name} is still member {:x}", member.id)),
             None => Ok(format!("{name} is not a member")),
@@ -315,7 +315,7 @@ impl EtcdAdapter {
         prepared: &Prepared,
         name: &str,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let before = term_of(&prepared.witness);
         self.verify_until(prepared, deadline, |now| {
             let leads = now.named(name).is_some_and(|member| member.id == now.leader);
@@ -335,11 +335,11 @@ impl EtcdAdapter {
         prepared: &Prepared,
         deadline: Duration,
         judge: impl Fn(&MemberState) -> Result<String, String> + Send + Sync,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let wait = Wait::at_most(deadline, POLL);
         loop {
             let verdict = match self.measured(revision_of(&prepared.witness), ASK).await {
-                Err(why) => Verdict::unmeasured(why),
+                Err(why) => MeasuredEffect::unmeasured(why),
                 Ok(now) => {
                     let lost = nothing_is_lost(&prepared.witness, &now);
                     let (effect, difference) = match (lost, judge(&now)) {
@@ -352,7 +352,7 @@ impl EtcdAdapter {
                         // happened meanwhile: a doubt about hashes is no doubt about this effect.
                         (Ok(()) | Err(_), Ok(why)) => (Effect::Effective, why),
                     };
-                    Verdict { effect, after: now.witness(), difference }
+                    MeasuredEffect { effect, after: now.witness(), difference }
                 }
             };
             let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);

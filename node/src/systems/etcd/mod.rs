@@ -70,9 +70,9 @@ use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
-    PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Snapshots,
-    Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared,
+    RestartJudge, Snapshots, Witness,
 };
 use crate::host::join::join_all;
 use crate::host::{GateConfig, Supervisor};
@@ -396,10 +396,10 @@ impl Adapter for EtcdAdapter {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let act = match Act::of(&prepared.action) {
             Ok(act) => act,
-            Err(refused) => return Verdict::unmeasured(refused),
+            Err(refused) => return MeasuredEffect::unmeasured(refused),
         };
         match act {
             Act::Declare(declared) => self.verify_declaration(&declared, prepared, deadline).await,
@@ -459,7 +459,7 @@ impl Adapter for EtcdAdapter {
         prepared: &Prepared,
         proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         match Act::of(&prepared.action) {
             Ok(Act::Declare(declared)) if declared.restores => {
                 self.verify_restore_undone(prepared).await

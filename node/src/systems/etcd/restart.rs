@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::client::{CallFailed, Contact};
 use super::measure::{MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
-use crate::action::{ConditionResult, Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{ConditionResult, MeasuredEffect, Precondition, RestartJudge, Witness};
 use crate::member::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(200);
@@ -95,7 +95,7 @@ impl RestartJudge for EtcdAdapter {
         (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).chain(removed).collect())
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
         let (wait, was) = (Wait::at_most(deadline, POLL), revision_of(before).unwrap_or(0));
         loop {
             let why = match self.membership(ASK).await {
@@ -103,7 +103,7 @@ impl RestartJudge for EtcdAdapter {
                     let effect =
                         if now.revision < was { Effect::Harmful } else { Effect::Effective };
                     let difference = format!("it serves revision {}, before {was}", now.revision);
-                    return Verdict { effect, after: now.witness(), difference };
+                    return MeasuredEffect { effect, after: now.witness(), difference };
                 }
                 Err(why) => why,
             };
@@ -112,7 +112,11 @@ impl RestartJudge for EtcdAdapter {
                 Ok(_) if wait.again().await => continue,
                 Ok(_) => format!("it runs and serves no clients: {why}"),
             };
-            return Verdict { effect: Effect::Ineffective, after: Witness::default(), difference };
+            return MeasuredEffect {
+                effect: Effect::Ineffective,
+                after: Witness::default(),
+                difference,
+            };
         }
     }
 }

@@ -27,8 +27,8 @@ use super::snapshot::{AUTH, voters};
 use super::survivor::{Examination, no_leader, quota, roster};
 use super::{EtcdAdapter, wal};
 use crate::action::{
-    Action, Execution, Interruption, Measure, Order, Precondition, Preflight, PrepareRefused,
-    Prepared, Verdict, Witness,
+    Action, Execution, Interruption, Measure, MeasuredEffect, Order, Precondition, Preflight,
+    PrepareRefused, Prepared, Witness,
 };
 use crate::host::OtherData;
 use crate::host::disk_identity::resolved;
@@ -371,7 +371,7 @@ impl EtcdAdapter {
     }
 
     /// Verifies that the member is stopped and no longer has the restored data.
-    pub(super) async fn verify_restore_undone(&self, prepared: &Prepared) -> Verdict {
+    pub(super) async fn verify_restore_undone(&self, prepared: &Prepared) -> MeasuredEffect {
         let (effect, difference) = if self.runs().await {
             (Effect::Harmful, "the survivor still runs")
         } else if self.is_restored(prepared) {
@@ -380,6 +380,6 @@ impl EtcdAdapter {
             (Effect::Effective, "stopped; the old data is back")
         };
         let after = Witness::default().with("member", Measure::Unreachable);
-        Verdict { effect, after, difference: difference.to_owned() }
+        MeasuredEffect { effect, after, difference: difference.to_owned() }
     }
 }

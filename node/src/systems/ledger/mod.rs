@@ -42,8 +42,8 @@ use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Interruption, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
+    Action, Adapter, Description, Execution, Interruption, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge,
 };
 use crate::host::GateConfig;
 use crate::member::text::list;
@@ -411,7 +411,7 @@ impl Adapter for LedgerAdapter {
         self.run(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.verify_declaration(declare, prepared, deadline).await;
         }
@@ -420,7 +420,7 @@ impl Adapter for LedgerAdapter {
         }
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
-            Err(why) => return Verdict::unmeasured(why),
+            Err(why) => return MeasuredEffect::unmeasured(why),
         };
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
@@ -429,7 +429,7 @@ impl Adapter for LedgerAdapter {
             let (effect, difference) = self.judge(prepared, &wanted, &now, &mut comparison).await;
             // Replicas that are a block apart agree a moment later; what is lost stays lost.
             if effect == Effect::Effective || !wait.again().await {
-                return Verdict { effect, after: now.witness(), difference };
+                return MeasuredEffect { effect, after: now.witness(), difference };
             }
         }
     }
@@ -455,7 +455,7 @@ impl Adapter for LedgerAdapter {
         prepared: &Prepared,
         proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.verify_back(declare, prepared, proposal).await;
         }

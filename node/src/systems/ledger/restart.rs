@@ -9,7 +9,7 @@ use quorate_attest::shell;
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
 use super::{LedgerAdapter, POLL};
-use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
 use crate::member::wait::Wait;
 
 #[async_trait]
@@ -34,7 +34,7 @@ impl RestartJudge for LedgerAdapter {
         (now.witness(), vec![Precondition::check("restart-keeps-data", !empties, fact)])
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
@@ -45,7 +45,7 @@ impl RestartJudge for LedgerAdapter {
                 Err(Mismatch::Unsettled(why)) => (Effect::Ineffective, why),
             };
             if effect == Effect::Effective || !wait.again().await {
-                return Verdict { effect, after: now.witness(), difference };
+                return MeasuredEffect { effect, after: now.witness(), difference };
             }
         }
     }

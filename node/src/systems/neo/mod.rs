@@ -59,8 +59,8 @@ use self::restart::RestartBy;
 use crate::action::chain::Others;
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Observation, Order, Parameter, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, Finding, MeasuredEffect, Observation, Order,
+    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared,
 };
 use crate::host::program::Program;
 use crate::member::site::Site;
@@ -350,7 +350,7 @@ impl Adapter for NeoAdapter {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let start = Instant::now();
         if prepared.action.kind == Kind::Restart {
             let up = self.process.verify(prepared, deadline).await;

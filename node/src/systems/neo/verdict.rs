@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::survey::ValidatorSurvey;
 use super::{ASK, HEIGHT, NeoAdapter};
-use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::action::{Measure, MeasuredEffect, Prepared, Witness};
 use crate::host::patience;
 use crate::member::text::list;
 use crate::member::wait::Wait;
@@ -102,7 +102,11 @@ impl NeoAdapter {
     }
 
     /// Waits for the effect of an action on the chain.
-    pub(super) async fn await_effect(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    pub(super) async fn await_effect(
+        &self,
+        prepared: &Prepared,
+        deadline: Duration,
+    ) -> MeasuredEffect {
         let (start, kind) = (Instant::now(), prepared.action.kind);
         let mut committed_at = None;
         loop {
@@ -135,8 +139,10 @@ impl NeoAdapter {
                 let forked =
                     if own.is_some() { self.forked(&prepared.witness).await } else { None };
                 return match forked {
-                    Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
-                    None => Verdict { effect, after, difference },
+                    Some(difference) => {
+                        MeasuredEffect { effect: Effect::Harmful, after, difference }
+                    }
+                    None => MeasuredEffect { effect, after, difference },
                 };
             }
         }

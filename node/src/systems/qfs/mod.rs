@@ -46,8 +46,8 @@ use self::reading::OwnNode;
 use self::state::{State, Status};
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
-    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
+    Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared,
 };
 use crate::host::program::{CallFailed, Output, Program};
 use crate::member::site::Site;
@@ -263,16 +263,16 @@ impl Adapter for QfsAdapter {
         self.act("execute", prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let before = State::of(&prepared.witness);
         let now = self.scanned(&prepared.action, deadline).await;
         let (before, now) = match (before, now) {
             (Some(before), Ok(now)) => (before, now),
-            (None, _) => return Verdict::unmeasured("the witness cannot be read"),
-            (_, Err(why)) => return Verdict::unmeasured(why),
+            (None, _) => return MeasuredEffect::unmeasured("the witness cannot be read"),
+            (_, Err(why)) => return MeasuredEffect::unmeasured(why),
         };
         let (effect, difference) = judge(&prepared.action, &before, &now);
-        Verdict { effect, after: now.witness(), difference }
+        MeasuredEffect { effect, after: now.witness(), difference }
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {

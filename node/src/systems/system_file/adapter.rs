@@ -26,9 +26,9 @@ use super::session::KeptClient;
 use super::settings::SystemFile;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, DiskOpener as _, Execution, Measure, MemberReader as _,
-    Observation, Order, Parameter, Parameters, PermitOffers, Plan, Preflight, PrepareRefused,
-    Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, DiskOpener as _, Execution, Measure, MeasuredEffect,
+    MemberReader as _, Observation, Order, Parameter, Parameters, PermitOffers, Plan, Preflight,
+    PrepareRefused, Prepared, RestartJudge, Witness,
 };
 use crate::host::GateConfig;
 use crate::host::confirmations::Check;
@@ -268,7 +268,7 @@ impl Adapter for FileAdapter {
         Box::pin(self.declare(prepared, order)).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         Box::pin(self.verify_declaration(prepared, deadline)).await
     }
 
@@ -300,7 +300,12 @@ impl Adapter for FileAdapter {
         Box::pin(self.roll_back(order)).await
     }
 
-    async fn verify_rollback(&self, _: &Prepared, proposal: &ProposalId, _: Duration) -> Verdict {
+    async fn verify_rollback(
+        &self,
+        _: &Prepared,
+        proposal: &ProposalId,
+        _: Duration,
+    ) -> MeasuredEffect {
         Box::pin(self.verify_roll_back(proposal)).await
     }
 }

@@ -20,7 +20,7 @@ use super::disk::LastReading;
 use super::examine::{MEMORY, SOURCE, start_of};
 use super::pending::Pending;
 use super::script::SHELL;
-use crate::action::{Action, Execution, Order, Precondition, Prepared, Verdict, Witness};
+use crate::action::{Action, Execution, MeasuredEffect, Order, Precondition, Prepared, Witness};
 use crate::host::patience;
 use crate::host::program::Program;
 use crate::member::wait::Wait;
@@ -222,11 +222,11 @@ impl FileAdapter {
         &self,
         prepared: &Prepared,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         if self.was_refused.send_replace(false) {
             let after = witness_of(&self.now().await.unwrap_or_default());
             let difference = "the survivor has not gone on alone".to_owned();
-            return Verdict { effect: Effect::Ineffective, after, difference };
+            return MeasuredEffect { effect: Effect::Ineffective, after, difference };
         }
         // Whatever the verdict, it may take writes from here on.
         let kept = data_in(&prepared.witness);
@@ -244,15 +244,15 @@ impl FileAdapter {
                 Box::pin(self.here.note_lasting_setting(&self.values())).await;
             }
             if matches!(effect, Effect::Effective | Effect::Harmful) {
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
             // An inconclusive outcome would hold the slot.
             if !self.service.is_starting_or_running().await {
                 let difference = "the survivor does not run; see its log".to_owned();
-                return Verdict { effect: Effect::Ineffective, after, difference };
+                return MeasuredEffect { effect: Effect::Ineffective, after, difference };
             }
             if !wait.again().await {
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
         }
     }
@@ -274,7 +274,12 @@ impl FileAdapter {
     }
 
     /// Stops a survivor with other data: no other one can be chosen while it serves (*last-copy*).
-    async fn stop_other_data(&self, action: &Action, kept: &Reading, now: &Reading) -> Verdict {
+    async fn stop_other_data(
+        &self,
+        action: &Action,
+        kept: &Reading,
+        now: &Reading,
+    ) -> MeasuredEffect {
         self.note_fork(kept, now);
         let member = &self.here.member;
         let state = match self.service.stop().await {
@@ -293,7 +298,7 @@ impl FileAdapter {
             "{member} came up in another history than was read before, so its data may be damaged, \
              and it {state}. {next}. If the system always does that, set [alone] new_history"
         );
-        Verdict { effect: Effect::Ineffective, after: witness_of(now), difference }
+        MeasuredEffect { effect: Effect::Ineffective, after: witness_of(now), difference }
     }
 
     async fn judge(&self, prepared: &Prepared, now: &Reading) -> (Effect, String) {
@@ -365,12 +370,12 @@ impl FileAdapter {
         }
     }
 
-    pub(super) async fn verify_roll_back(&self, proposal: &ProposalId) -> Verdict {
+    pub(super) async fn verify_roll_back(&self, proposal: &ProposalId) -> MeasuredEffect {
         let verdict = verify_put_back(Some(&self.service), &self.copies, proposal).await;
         if self.copies.has(proposal) || self.service.is_starting_or_running().await {
             return verdict;
         }
-        Verdict {
+        MeasuredEffect {
             effect: Effect::Ineffective,
             difference: format!("stopped; {NO_COPY}"),
             ..verdict

@@ -22,8 +22,8 @@ use super::pending::Pending;
 use super::placeholder::Values;
 use crate::action::role::Starts;
 use crate::action::{
-    Action, Adapter, Description, Execution, Interruption, Observation, Order, Plan, Precondition,
-    Preflight, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, Interruption, MeasuredEffect, Observation, Order,
+    Plan, Precondition, Preflight, PrepareRefused, Prepared,
 };
 use crate::member::forensic::share_a_volume;
 use crate::member::wait::Wait;
@@ -339,7 +339,7 @@ impl Adapter for Joiner {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let Self(it) = self;
         let cluster = data_in(&prepared.witness);
         let end = Instant::now() + deadline.saturating_sub(PATIENCE.min(deadline / 2));
@@ -361,14 +361,14 @@ impl Adapter for Joiner {
             let after = witness_of(&now.unwrap_or_default());
             if effect == Effect::Effective {
                 it.lineage.adopt(cluster);
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
             if !it.service.is_starting_or_running().await {
                 let difference = format!("{} does not run; see its log", it.here.member);
-                return Verdict { effect: Effect::Ineffective, after, difference };
+                return MeasuredEffect { effect: Effect::Ineffective, after, difference };
             }
             if effect == Effect::Ineffective || Instant::now() >= end + AGAIN {
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
             Wait::until(end + AGAIN, AGAIN).again().await;
         }

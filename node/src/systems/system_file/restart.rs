@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 
 use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
-use crate::action::{Order, Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{MeasuredEffect, Order, Precondition, RestartJudge, Witness};
 use crate::host::join::join_all;
 use crate::member::wait::Wait;
 use crate::probe::Presence;
@@ -194,7 +194,7 @@ impl RestartJudge for FileAdapter {
         }
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
         let (wait, was) = (Wait::at_most(deadline, AGAIN), data_in(before));
         loop {
             let now = self.now().await;
@@ -209,7 +209,7 @@ impl RestartJudge for FileAdapter {
                         shown(was.position)
                     );
                     if now.history != was.history || now.position >= was.position {
-                        return Verdict { effect: Effect::Effective, after, difference };
+                        return MeasuredEffect { effect: Effect::Effective, after, difference };
                     }
                     difference
                 }
@@ -224,7 +224,7 @@ impl RestartJudge for FileAdapter {
             } else {
                 why
             };
-            return Verdict { effect: Effect::Ineffective, after, difference };
+            return MeasuredEffect { effect: Effect::Ineffective, after, difference };
         }
     }
 }

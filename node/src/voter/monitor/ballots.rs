@@ -7,7 +7,7 @@ use quorate_attest::id::{AdapterName, MemberId, ProposalId};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
@@ -248,7 +248,7 @@ impl Monitor {
     /// Signs through the guard, durably, then submits. The same bytes again after a crash.
     fn cast(&self, state: &mut MonitorState, proposal: &Proposal, tell: &mpsc::Sender<CallResult>) {
         state.voting.insert(proposal.id());
-        let vote = Vote::on(proposal, Verdict::Approve);
+        let vote = Vote::on(proposal, VoteChoice::Approve);
         let (guard, signer) = (self.guard.clone(), Arc::clone(&self.signer));
         let (quorum, tell, id) = (Arc::clone(&self.quorum), tell.clone(), proposal.id());
         beside(async move {

@@ -13,7 +13,8 @@ use quorate_node::action::chain::{
 use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Action, Adapter, Description, Execution, Observation, Order, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PrepareRefused,
+    Prepared,
 };
 use tokio::sync::watch;
 
@@ -139,7 +140,7 @@ impl Adapter for FakeChain {
         self.bans.execute(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.bans.verify(prepared, deadline).await
     }
 

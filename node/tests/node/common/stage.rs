@@ -16,8 +16,8 @@ use quorate_node::action::plan::Plan;
 use quorate_node::action::role::{Bans, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
-    Precondition, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
+    Permits, Precondition, PrepareRefused, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::record::Records;
@@ -232,7 +232,7 @@ impl Adapter for Target {
         Some(100 << 20)
     }
 
-    async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, _: Duration) -> MeasuredEffect {
         if self.behaviour == Behaviour::DieInVerify {
             die();
         }
@@ -246,7 +246,7 @@ impl Adapter for Target {
             (_, false) if now > before => Effect::Effective,
             (_, false) => Effect::Ineffective,
         };
-        Verdict { effect, after: self.measured(), difference: format!("{before} to {now}") }
+        MeasuredEffect { effect, after: self.measured(), difference: format!("{before} to {now}") }
     }
 
     async fn verify_rollback(
@@ -254,7 +254,7 @@ impl Adapter for Target {
         prepared: &Prepared,
         _: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let mut back = prepared.clone();
         back.action.kind = Kind::UnbanPeer;
         self.verify(&back, deadline).await

@@ -9,8 +9,8 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Measure, Observation, Order, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, Measure, MeasuredEffect, Observation,
+    Order, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use quorate_node::probe::{Probe, Reading};
 use serde::Deserialize;
@@ -100,7 +100,7 @@ impl Adapter for FlagAdapter {
         }
     }
 
-    async fn verify(&self, _prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, _prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let end = tokio::time::Instant::now() + deadline.min(Duration::from_secs(2));
         loop {
             let after = self.measure(deadline).await;
@@ -111,7 +111,7 @@ impl Adapter for FlagAdapter {
             };
             if effect == Effect::Effective || tokio::time::Instant::now() >= end {
                 let difference = format!("quiet: {}", after.get("quiet"));
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

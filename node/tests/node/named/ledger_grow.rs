@@ -9,7 +9,7 @@ use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
-use quorate_node::action::{Action, Adapter, Permits, Verdict};
+use quorate_node::action::{Action, Adapter, MeasuredEffect, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::host::GateConfig;
 
@@ -21,7 +21,7 @@ use crate::common::adapter::{SOON, action_with, order, paused_once};
 use crate::common::eventually;
 
 /// Executes both parts of a reseat, and returns the seat's verdict.
-async fn reseat(dead: &DeadCluster, deadline: Duration) -> Verdict {
+async fn reseat(dead: &DeadCluster, deadline: Duration) -> MeasuredEffect {
     assert_eq!(kept(dead, "", &dead.reseat()).await.3, Effect::Effective);
     let seat = dead.beside("n2", &Permits::default(), "");
     let before = prepared(&*seat, &dead.reseat()).await;

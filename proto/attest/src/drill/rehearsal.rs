@@ -17,7 +17,7 @@ use crate::proposal::Proposal;
 use crate::quorum::{Electorate, Silenced};
 use crate::remediation::Kind;
 use crate::text::{Statement as _, UnknownWord};
-use crate::vote::{Verdict, Vote};
+use crate::vote::{Vote, VoteChoice};
 
 /// The key of the fact `drill-ask <backup> <started>`.
 pub const ASK_FACT: &str = "drill-ask";
@@ -107,7 +107,7 @@ impl Rehearsal {
     /// Signs the rehearsed vote, and returns it with the fact that delivers it.
     pub fn approve(&self, charter: &Charter, signer: &NoteSigner) -> Option<(Approval, Fact)> {
         let proposal = self.proposal(charter)?;
-        let line = signer.sign(&Vote::on(&proposal, Verdict::Approve)).to_string();
+        let line = signer.sign(&Vote::on(&proposal, VoteChoice::Approve)).to_string();
         let signature: Word = line.rsplit_once(' ')?.1.parse().ok()?;
         let fact = format!("{VOTE_FACT} {} {signature}", proposal.id()).parse().ok()?;
         Some((Approval { agent: signer.vkey().name().clone(), signature }, fact))
@@ -116,7 +116,8 @@ impl Rehearsal {
     /// Returns the valid approvals that the observations deliver.
     pub fn approvals(&self, charter: &Charter, observations: &[Observe]) -> Vec<Approval> {
         let Some(proposal) = self.proposal(charter) else { return Vec::new() };
-        let (id, vote) = (proposal.id().to_string(), Vote::on(&proposal, Verdict::Approve).text());
+        let (id, vote) =
+            (proposal.id().to_string(), Vote::on(&proposal, VoteChoice::Approve).text());
         let delivered = observations.iter().filter_map(|observe| {
             let (_, signature) = facts(observe, VOTE_FACT).find(|(of, _)| *of == id)?;
             Some(Approval { agent: observe.agent.clone(), signature: signature.parse().ok()? })
@@ -127,7 +128,7 @@ impl Rehearsal {
     /// Counts `approvals`; `None` if one of them does not verify under `charter`.
     pub fn count(&self, charter: &Charter, approvals: &[Approval]) -> Option<Votes> {
         let proposal = self.proposal(charter)?;
-        let vote = Vote::on(&proposal, Verdict::Approve).text();
+        let vote = Vote::on(&proposal, VoteChoice::Approve).text();
         if !approvals.iter().all(|approval| approval.signs(charter, &vote)) {
             return None;
         }

@@ -16,7 +16,7 @@ use crate::quorum::{Electorate, Silenced, Tally};
 use crate::remediation::Kind;
 use crate::signed::{Signatures, Signed};
 use crate::start::StartKind;
-use crate::vote::{Verdict, Vote};
+use crate::vote::{Vote, VoteChoice};
 
 /// R1: origin and epoch in force.
 pub(crate) fn check_in_force(
@@ -162,7 +162,7 @@ pub(super) fn validate_authority_known(
     }
     judge_proposal(charter, charter_id, proposal)?;
     let approvers =
-        validate_votes(charter, (proposal, id), &decision.votes, Verdict::Approve, signatures)?;
+        validate_votes(charter, (proposal, id), &decision.votes, VoteChoice::Approve, signatures)?;
     let Some(electorate) = Electorate::of_proposal(charter, proposal, silenced) else {
         return Err(LeafRefused::UnknownCluster { cluster: decision.cluster.clone() });
     };
@@ -197,15 +197,15 @@ pub(super) fn validate_votes(
     charter: &Charter,
     (proposal, id): (&Proposal, ProposalId),
     votes: &Signed<Vote>,
-    verdict: Verdict,
+    verdict: VoteChoice,
     signatures: Signatures,
 ) -> Result<BTreeSet<KeyName>, LeafRefused> {
     if votes.statement != Vote::on_known(id, proposal, verdict) {
         return Err(LeafRefused::OtherVote { verdict });
     }
     let what = match verdict {
-        Verdict::Approve => "approve note",
-        Verdict::Reject => "reject note",
+        VoteChoice::Approve => "approve note",
+        VoteChoice::Reject => "reject note",
     };
     let signers = votes
         .verify_strict(signatures, |line| charter.validator_of_line(&proposal.cluster, line))

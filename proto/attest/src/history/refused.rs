@@ -16,7 +16,7 @@ use crate::number::{DecisionNumber, Epoch, TreeSize};
 use crate::operator_statement::ActKind;
 use crate::remediation::{Class, Kind};
 use crate::signed::LinesRefused;
-use crate::vote::Verdict;
+use crate::vote::VoteChoice;
 
 /// The reason why a leaf cannot be appended. The rule numbers refer to `docs/reference/formats.md`,
 /// section 8.
@@ -60,7 +60,7 @@ pub enum LeafRefused {
     RungNotDue(#[from] RungNotDue),
     /// R2: the votes are on another text.
     #[error("the {verdict} note is not the vote text of this proposal")]
-    OtherVote { verdict: Verdict },
+    OtherVote { verdict: VoteChoice },
     /// R2: the veto is for another proposal.
     #[error("the veto is for {found}, not for {expected}")]
     OtherVeto { expected: ProposalId, found: ProposalId },

@@ -15,7 +15,7 @@ use crate::number::DecisionNumber;
 use crate::proposal::Proposal;
 use crate::quorum::{Electorate, Silenced};
 use crate::signed::Signatures;
-use crate::vote::Verdict;
+use crate::vote::VoteChoice;
 
 struct VoidSigners {
     approvers: BTreeSet<KeyName>,
@@ -137,8 +137,8 @@ impl History {
             }
             None => Ok(BTreeSet::new()),
         };
-        let approvers = votes(&void.approve, Verdict::Approve)?;
-        let rejecters = votes(&void.reject, Verdict::Reject)?;
+        let approvers = votes(&void.approve, VoteChoice::Approve)?;
+        let rejecters = votes(&void.reject, VoteChoice::Reject)?;
         let vetoers = Self::validate_veto(charter, proposal, void, signatures)?;
         Ok(VoidSigners { approvers, rejecters, vetoers })
     }

@@ -10,7 +10,7 @@ use crate::number::{DecisionNumber, Epoch};
 use crate::proposal::Proposal;
 use crate::signed::Signed;
 use crate::text::{Statement, TextReader, TextWriter, words};
-use crate::vote::{Verdict, Veto, Vote};
+use crate::vote::{Veto, Vote, VoteChoice};
 
 /// The reason why a proposal ended.
 #[derive(
@@ -166,9 +166,9 @@ impl Void {
         while blocks.peek() == Some(Vote::FIRST_LINE) {
             let votes: Signed<Vote> = blocks.signed("a vote note")?;
             let place = match votes.statement.verdict {
-                Verdict::Approve if approve.is_none() && reject.is_none() => &mut approve,
-                Verdict::Reject if reject.is_none() => &mut reject,
-                Verdict::Approve | Verdict::Reject => {
+                VoteChoice::Approve if approve.is_none() && reject.is_none() => &mut approve,
+                VoteChoice::Reject if reject.is_none() => &mut reject,
+                VoteChoice::Approve | VoteChoice::Reject => {
                     let found = format!("a second vote note: {}", votes.statement.verdict);
                     return Err(LeafError::ExtraBlock { found });
                 }

@@ -7,7 +7,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::note::SignatureLine;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{LinesRefused, Signed};
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::fixture::{DOMAINS, World, charter, coordinator, key_name, signed, signer};
 
@@ -85,13 +85,17 @@ fn a_vote_counts_for_the_one_text_it_signs() {
     let mut world = World::new();
     let proposal = world.proposal(Kind::Restart);
     let other = world.proposal(Kind::Restart);
-    let good = Vote::on(&proposal, Verdict::Approve);
+    let good = Vote::on(&proposal, VoteChoice::Approve);
     let mut later = good.clone();
     later.expires = later.expires.saturating_add(Span::from_secs(1));
     let mut older = good.clone();
     older.epoch = older.epoch.next().unwrap();
-    let wrong =
-        [Vote::on(&other, Verdict::Approve), Vote::on(&proposal, Verdict::Reject), later, older];
+    let wrong = [
+        Vote::on(&other, VoteChoice::Approve),
+        Vote::on(&proposal, VoteChoice::Reject),
+        later,
+        older,
+    ];
     for vote in wrong {
         let mut decision = world.decision(&proposal, &DOMAINS);
         decision.votes = signed(vote, &DOMAINS);
@@ -106,7 +110,7 @@ fn a_vote_copied_to_another_proposal_has_a_bad_signature() {
     let proposal = world.proposal(Kind::Restart);
     let other = world.proposal(Kind::Restart);
     let mut decision = world.decision(&proposal, &DOMAINS);
-    decision.votes.lines = signed(Vote::on(&other, Verdict::Approve), &DOMAINS).lines;
+    decision.votes.lines = signed(Vote::on(&other, VoteChoice::Approve), &DOMAINS).lines;
     let refused = world.refuse(&Leaf::Decision(decision));
     assert!(is_lines(&refused, |source| matches!(source, LinesRefused::BadSignature { .. })));
 }

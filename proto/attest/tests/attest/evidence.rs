@@ -12,7 +12,7 @@ use quorate_attest::note::Note;
 use quorate_attest::number::TreeSize;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::fixture::{World, coordinator, key_name, signed, signer};
 
@@ -32,7 +32,7 @@ fn evidence(world: &World, kind: EvidenceKind, key: &VerifierKey, a: Note, b: No
 
 fn votes(world: &World, proposal: &Proposal, by: &str) -> Evidence {
     let note = |verdict| signed(Vote::on(proposal, verdict), &[by]).note();
-    let (a, b) = (note(Verdict::Approve), note(Verdict::Reject));
+    let (a, b) = (note(VoteChoice::Approve), note(VoteChoice::Reject));
     let key = signer(by).vkey().clone();
     evidence(world, EvidenceKind::Vote, &key, a, b)
 }
@@ -99,7 +99,7 @@ fn votes_on_different_proposals_are_refused_as_evidence() {
     let mut world = World::new();
     let (one, two) = (world.proposal(Kind::Restart), world.proposal(Kind::Restart));
     let mut notes = [&one, &two]
-        .map(|proposal| signed(Vote::on(proposal, Verdict::Approve), &["agent/neo-2"]).note());
+        .map(|proposal| signed(Vote::on(proposal, VoteChoice::Approve), &["agent/neo-2"]).note());
     notes.sort_by(|a, b| a.text.cmp(&b.text));
     let [a, b] = notes;
     let key = signer("agent/neo-2").vkey().clone();
@@ -114,10 +114,10 @@ fn evidence_needs_two_valid_signatures_of_the_accused_key() {
     let proposal = world.proposal(Kind::Restart);
     let good = votes(&world, &proposal, "agent/neo-2");
     let mut other = good.clone();
-    other.b = signed(Vote::on(&proposal, Verdict::Reject), &["agent/neo-3"]).note();
+    other.b = signed(Vote::on(&proposal, VoteChoice::Reject), &["agent/neo-3"]).note();
     assert!(matches!(refused(&mut world, other), EvidenceRefused::BadSignature { .. }));
     let mut two = good.clone();
-    two.b = signed(Vote::on(&proposal, Verdict::Reject), &["agent/neo-2", "agent/neo-3"]).note();
+    two.b = signed(Vote::on(&proposal, VoteChoice::Reject), &["agent/neo-2", "agent/neo-3"]).note();
     assert!(matches!(refused(&mut world, two), EvidenceRefused::Lines { .. }));
     let stranger = votes(&world, &proposal, "agent/nobody");
     let unknown = world.refuse(&Leaf::Evidence(stranger));

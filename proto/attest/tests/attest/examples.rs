@@ -5,7 +5,7 @@ use quorate_attest::history::{End, History};
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::fixture::{CHARTER, at, charter};
 
@@ -22,7 +22,7 @@ fn every_example_re_encodes_to_itself() {
     }
     let vote = Signed::<Vote>::parse(VOTE).unwrap();
     assert_eq!(vote.to_bytes(), VOTE);
-    assert_eq!(vote.statement.verdict, Verdict::Approve);
+    assert_eq!(vote.statement.verdict, VoteChoice::Approve);
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn the_ids_are_the_digests_of_the_texts() {
     let id = "sha256:4bc34386b30df90b80d186b6dddb4ad5d8490b5bb02e265bfc02dceda6656ceb";
     assert_eq!(decision.proposal.id().to_string(), id);
     assert_eq!(decision.proposal.id().digest(), decision.proposal.digest());
-    assert_eq!(decision.votes.statement, Vote::on(&decision.proposal, Verdict::Approve));
+    assert_eq!(decision.votes.statement, Vote::on(&decision.proposal, VoteChoice::Approve));
 }
 
 #[test]

@@ -19,7 +19,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote, VoteChoice};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
@@ -160,7 +160,7 @@ impl World {
             not_before: self.now,
             expires: proposal.expires,
             proposal: proposal.clone(),
-            votes: signed(Vote::on(proposal, Verdict::Approve), by),
+            votes: signed(Vote::on(proposal, VoteChoice::Approve), by),
         }
     }
 

@@ -17,7 +17,7 @@ use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 
 use crate::fixture::{OPERATORS, World, at, charter, key_name, names, signed, signer};
 
@@ -147,7 +147,7 @@ fn a_void_shows_the_vetoes_of_two_parties_without_the_accused() {
     let mut world = World::with(four());
     let ban = ban(&mut world);
     let void = |world: &World, cause, by: &[&str]| Void {
-        approve: Some(signed(Vote::on(&ban, Verdict::Approve), &[BEN])),
+        approve: Some(signed(Vote::on(&ban, VoteChoice::Approve), &[BEN])),
         veto: Some(world.veto(&ban, by)),
         ..world.void(&ban, cause)
     };

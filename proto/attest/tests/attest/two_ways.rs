@@ -13,16 +13,16 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::quorum::{Electorate, Silenced, TallyResult};
 use quorate_attest::remediation::{Class, Kind};
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 
 use crate::fixture::{OPERATORS, World, charter, key_name, signer};
 
 /// The votes of a deployment's keys, where `None` is silence. The first agent is the target's.
 #[derive(Debug, Clone)]
 struct Poll {
-    full: Vec<Option<Verdict>>,
-    vote_only: Vec<Option<Verdict>>,
-    agents: Vec<Option<Verdict>>,
+    full: Vec<Option<VoteChoice>>,
+    vote_only: Vec<Option<VoteChoice>>,
+    agents: Vec<Option<VoteChoice>>,
 }
 
 impl Poll {
@@ -56,19 +56,19 @@ impl Poll {
     }
 
     /// Lists the votes by the keys' short names, in their sorted order.
-    fn named(&self) -> Vec<(String, Option<Verdict>)> {
+    fn named(&self) -> Vec<(String, Option<VoteChoice>)> {
         let groups = [
             ("agent/m", &self.agents),
             ("operator/o", &self.full),
             ("operator/v", &self.vote_only),
         ];
-        let name = |(prefix, votes): (&str, &Vec<Option<Verdict>>)| -> Vec<_> {
+        let name = |(prefix, votes): (&str, &Vec<Option<VoteChoice>>)| -> Vec<_> {
             votes.iter().enumerate().map(|(at, vote)| (format!("{prefix}{at}"), *vote)).collect()
         };
         groups.into_iter().flat_map(name).collect()
     }
 
-    fn who(&self, verdict: Verdict) -> BTreeSet<KeyName> {
+    fn who(&self, verdict: VoteChoice) -> BTreeSet<KeyName> {
         let voters = self.named().into_iter().filter(|(_, vote)| *vote == Some(verdict));
         voters.map(|(name, _)| key_name(&name)).collect()
     }
@@ -76,8 +76,9 @@ impl Poll {
     /// The rule in plain words, for the class `cluster` and above.
     fn result(&self, kind: Kind, has_loss: bool) -> TallyResult {
         let keys = [self.full.clone(), self.vote_only.clone()].concat();
-        let is_approved = |counts: &dyn Fn(&Option<Verdict>) -> bool| {
-            let some = |votes: &[Option<Verdict>]| votes.iter().filter(|vote| counts(vote)).count();
+        let is_approved = |counts: &dyn Fn(&Option<VoteChoice>) -> bool| {
+            let some =
+                |votes: &[Option<VoteChoice>]| votes.iter().filter(|vote| counts(vote)).count();
             let (numerator, denominator) = fraction(kind.class());
             let others = self.agents.len() - 1;
             let by_measurement = kind.has_probe()
@@ -88,10 +89,10 @@ impl Poll {
             let is_grave = has_loss || kind.class() == Class::Irreversible;
             (by_measurement || by_people) && (!is_grave || some(&self.full) * 2 > self.full.len())
         };
-        let rejections = keys.iter().filter(|vote| **vote == Some(Verdict::Reject)).count();
-        if rejections * 2 >= keys.len() || !is_approved(&|vote| *vote != Some(Verdict::Reject)) {
+        let rejections = keys.iter().filter(|vote| **vote == Some(VoteChoice::Reject)).count();
+        if rejections * 2 >= keys.len() || !is_approved(&|vote| *vote != Some(VoteChoice::Reject)) {
             TallyResult::Lost
-        } else if is_approved(&|vote| *vote == Some(Verdict::Approve)) {
+        } else if is_approved(&|vote| *vote == Some(VoteChoice::Approve)) {
             TallyResult::Won
         } else {
             TallyResult::Pending
@@ -105,7 +106,7 @@ fn fraction(class: Class) -> (u32, u32) {
 }
 
 fn some_poll() -> impl Strategy<Value = Poll> {
-    let verdicts = [Verdict::Approve, Verdict::Approve, Verdict::Reject];
+    let verdicts = [VoteChoice::Approve, VoteChoice::Approve, VoteChoice::Reject];
     let vote = || option::weighted(0.7, select(verdicts.to_vec()));
     (vec(vote(), 2..10), vec(vote(), 0..5), vec(vote(), 1..10))
         .prop_map(|(full, vote_only, agents)| Poll { full, vote_only, agents })
@@ -131,7 +132,7 @@ proptest! {
             Proposal { target: target.parse().unwrap(), param, ..World::new().proposal(kind) };
         let electorate =
             Electorate::of_proposal(&poll.charter(), &proposal, Silenced::NOBODY).unwrap();
-        let (approvers, rejecters) = (poll.who(Verdict::Approve), poll.who(Verdict::Reject));
+        let (approvers, rejecters) = (poll.who(VoteChoice::Approve), poll.who(VoteChoice::Reject));
         let tally = electorate.tally(&approvers, &rejecters, &BTreeSet::new());
         prop_assert_eq!(tally.result, poll.result(kind, loss.is_some_and(|it| it != "0")));
         prop_assert!(!tally.is_won() || tally.have >= tally.need);

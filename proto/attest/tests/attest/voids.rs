@@ -7,7 +7,7 @@ use quorate_attest::leaf::{Leaf, LeafError, Void, VoidCause};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use zeroize::Zeroizing;
 
 use crate::fixture::{DOMAINS, OPERATORS, World, coordinator, key_name, signed};
@@ -132,7 +132,7 @@ fn no_veto_ends_an_abandon_but_its_proposer_withdraws_it() {
 fn a_proposal_is_rejected_only_once_it_can_no_longer_win() {
     let mut world = World::new();
     let proposal = world.proposal(Kind::RemoveMember);
-    let reject = Vote::on(&proposal, Verdict::Reject);
+    let reject = Vote::on(&proposal, VoteChoice::Reject);
     let mut void = world.void(&proposal, VoidCause::Rejected);
     // Three voices and three operators can approve, three are needed: two rejections do not do.
     void.reject = Some(signed(reject.clone(), &["agent/neo-1", "agent/neo-2"]));
@@ -140,7 +140,7 @@ fn a_proposal_is_rejected_only_once_it_can_no_longer_win() {
     assert!(matches!(refused, LeafRefused::CauseNotShown { .. }), "{refused}");
     let by = ["agent/neo-1", "agent/neo-2", "operator/ana", "operator/ben"];
     void.reject = Some(signed(reject, &by));
-    void.approve = Some(signed(Vote::on(&proposal, Verdict::Approve), &["agent/neo-3"]));
+    void.approve = Some(signed(Vote::on(&proposal, VoteChoice::Approve), &["agent/neo-3"]));
     world.append(&Leaf::Void(void)).unwrap();
 }
 
@@ -149,11 +149,11 @@ fn a_void_with_a_note_of_the_wrong_verdict_is_refused() {
     let mut world = World::new();
     let proposal = world.proposal(Kind::Restart);
     let mut void = world.void(&proposal, VoidCause::Superseded);
-    void.approve = Some(signed(Vote::on(&proposal, Verdict::Reject), &["agent/neo-1"]));
-    void.reject = Some(signed(Vote::on(&proposal, Verdict::Approve), &["agent/neo-1"]));
+    void.approve = Some(signed(Vote::on(&proposal, VoteChoice::Reject), &["agent/neo-1"]));
+    void.reject = Some(signed(Vote::on(&proposal, VoteChoice::Approve), &["agent/neo-1"]));
     let refused = world.refuse(&Leaf::Void(void.clone()));
     assert!(matches!(refused, LeafRefused::Form(LeafError::ExtraBlock { .. })), "{refused}");
-    void.approve = Some(signed(Vote::on(&proposal, Verdict::Approve), &["agent/neo-1"]));
+    void.approve = Some(signed(Vote::on(&proposal, VoteChoice::Approve), &["agent/neo-1"]));
     void.reject = void.approve.clone();
     let refused = world.refuse(&Leaf::Void(void));
     assert!(matches!(refused, LeafRefused::Form(LeafError::ExtraBlock { .. })), "{refused}");

@@ -33,7 +33,7 @@ use quorate_attest::operator_statement::{IncarnationStatement, Override};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use thiserror::Error;
 
 use self::file::{Entry, GuardFile, GuardFileFault, hex};
@@ -155,11 +155,11 @@ impl Guard {
         &self,
         signer: &dyn SigningKey,
         proposal: &Proposal,
-        verdict: Verdict,
+        verdict: VoteChoice,
     ) -> Result<Signed<Vote>, GuardError> {
         let vote = self.sign_vote(signer, Vote::on(proposal, verdict))?;
         // Only now: a declaration that the key has refused must not block its permits.
-        if verdict == Verdict::Approve && Declaration::declares(proposal) {
+        if verdict == VoteChoice::Approve && Declaration::declares(proposal) {
             let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
             self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
         }
@@ -488,7 +488,7 @@ mod tests {
             origin: "quorate.example/testnet/1-0f0e0d0c0b0a09080706050403020100".parse().unwrap(),
             epoch: Epoch::MIN,
             proposal: quorate_attest::id::ProposalId(Digest::of(b"a")),
-            verdict: Verdict::Approve,
+            verdict: VoteChoice::Approve,
             expires: LogTime::MAX,
         };
         let guard = Guard::beside(&directory.path().join("vote.pem"));

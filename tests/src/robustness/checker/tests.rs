@@ -30,7 +30,7 @@ fn act(begun: u64, ended: u64, act: Act, answer: Answer) -> Operation {
 }
 
 fn vote(of: u8, label: &str) -> Act {
-    Act::Vote { proposal: id(of), voter: voter(label), verdict: Verdict::Approve }
+    Act::Vote { proposal: id(of), voter: voter(label), verdict: VoteChoice::Approve }
 }
 
 fn decided(of: u8, number: u64, leaf: u64) -> LoggedDecision {

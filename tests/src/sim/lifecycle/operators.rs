@@ -15,7 +15,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::gate::GateState;
 use quorate_ops::session::Session;
 use quorate_platform::identity::Role;
@@ -324,7 +324,7 @@ impl Operators {
             }
         }
         for signer in self.signers() {
-            let note = signer.signed(Vote::on(proposal, Verdict::Approve)).to_bytes();
+            let note = signer.signed(Vote::on(proposal, VoteChoice::Approve)).to_bytes();
             let request_id = self.party.request_id();
             let request = pb::SubmitVoteRequest { note, request_id, ..Default::default() };
             drop(client.submit_vote(request).await);

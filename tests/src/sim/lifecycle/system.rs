@@ -14,8 +14,8 @@ use quorate_node::action::plan::Plan;
 use quorate_node::action::role::{MemberControl, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Observation, Order, Permits,
-    Precondition, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
+    Permits, Precondition, PrepareRefused, Prepared,
 };
 use quorate_node::gate::stopper::Halted;
 use quorate_node::gate::{Means, Start};
@@ -95,10 +95,10 @@ impl Adapter for System {
         }
     }
 
-    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+    async fn verify(&self, _: &Prepared, _: Duration) -> MeasuredEffect {
         let has_worked = self.has_worked.load(Ordering::Relaxed);
         let effect = if has_worked { Effect::Effective } else { Effect::Ineffective };
-        Verdict { effect, after: witness("after"), difference: "as executed".into() }
+        MeasuredEffect { effect, after: witness("after"), difference: "as executed".into() }
     }
 
     fn roles(&self) -> Roles<'_> {

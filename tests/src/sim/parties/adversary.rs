@@ -13,7 +13,7 @@ use quorate_attest::operator_statement::{Act, ActKind, Automation, Override, Pau
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
 
 use super::cast::{Cast, agent, operator, voter};
@@ -137,11 +137,11 @@ impl<'a> Adversary<'a> {
                 self.veto(&[own.unwrap_or_else(|| agent(party))], &proposal);
             }
             (13, Some(proposal)) => self.equivocate(&agent(party), &proposal),
-            (14, Some(proposal)) => self.vote(&proposal, Verdict::Reject),
-            (15, Some(proposal)) => self.vote(&proposal, Verdict::Approve),
+            (14, Some(proposal)) => self.vote(&proposal, VoteChoice::Reject),
+            (15, Some(proposal)) => self.vote(&proposal, VoteChoice::Approve),
             _ => {
                 let proposal = self.propose(party);
-                self.vote(&proposal, Verdict::Approve);
+                self.vote(&proposal, VoteChoice::Approve);
             }
         }
         self.moves
@@ -209,7 +209,7 @@ impl<'a> Adversary<'a> {
     }
 
     /// Votes with every key. A note with one key outside the electorate would be refused as a whole.
-    fn vote(&mut self, proposal: &Proposal, verdict: Verdict) {
+    fn vote(&mut self, proposal: &Proposal, verdict: VoteChoice) {
         let agents = self.cast.byzantine.iter().map(|party| vec![agent(*party)]);
         for signers in agents.chain([self.operators()]).collect::<Vec<_>>() {
             let vote = signed_by!(self, signers, Vote::on(proposal, verdict));
@@ -218,7 +218,7 @@ impl<'a> Adversary<'a> {
     }
 
     fn equivocate(&mut self, by: &str, proposal: &Proposal) {
-        for verdict in [Verdict::Reject, Verdict::Approve] {
+        for verdict in [VoteChoice::Reject, VoteChoice::Approve] {
             self.submit(by, Body::Vote(self.key(by).signed(Vote::on(proposal, verdict))));
         }
     }

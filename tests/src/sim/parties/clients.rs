@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_coordinator::replica::handle::Handle;
 use quorate_coordinator::storage::ignored;
 use quorate_core::{Body, Machine};
@@ -110,7 +110,7 @@ impl Clients {
             if let Some(owner) = owner.filter(|_| self.chance.below(3) == 0) {
                 let by = operator(owner);
                 let vote =
-                    self.stage.genesis.signers[&by].signed(Vote::on(proposal, Verdict::Approve));
+                    self.stage.genesis.signers[&by].signed(Vote::on(proposal, VoteChoice::Approve));
                 self.submit(Move { by, body: Body::Vote(vote) }).await;
             }
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::{DecisionState, ProposalState};
 use quorate_tests::client::Draft;
 use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
@@ -41,7 +41,7 @@ async fn decide(deployment: &Deployment, charter: &Charter, target: &str) -> Str
     let proposal = first.draft(charter, &deployment.cluster, &draft);
     first.open_proposal(&proposal).await.expect("the proposal opens");
     for operator in &deployment.operators {
-        let answer = deployment.operator(operator).vote(&proposal, Verdict::Approve).await;
+        let answer = deployment.operator(operator).vote(&proposal, VoteChoice::Approve).await;
         if answer.is_ok_and(|answer| answer.state() != ProposalState::Open) {
             break;
         }

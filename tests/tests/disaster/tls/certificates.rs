@@ -9,7 +9,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, ProposalId};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_harness::process::isolated;
 use quorate_proto::client::Endpoint;
 use quorate_proto::error_code::ErrorCode;
@@ -70,7 +70,7 @@ impl Voters {
             let proposal = operators[0].draft(&self.charter, &self.cluster, &draft);
             operators[0].open_proposal(&proposal).await.expect("an open proposal");
             for operator in &operators {
-                match operator.vote(&proposal, Verdict::Approve).await {
+                match operator.vote(&proposal, VoteChoice::Approve).await {
                     Ok(_) => acknowledged.push((proposal.id(), operator.name.clone())),
                     // On a loaded host, the client may repeat a vote that has already decided.
                     Err(error) => assert_eq!(reason(&error), Some(ErrorCode::ProposalClosed)),

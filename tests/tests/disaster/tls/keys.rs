@@ -9,7 +9,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_harness::process::isolated;
 use quorate_proto::error_code::ErrorCode;
 use quorate_tests::client::{Draft, Party, reason};
@@ -80,7 +80,7 @@ async fn rotated_and_revoked_keys_are_refused_at_once_and_the_new_ones_work() {
         follow(&mut deployment, &commands, async || {}).await;
         let current = deployment.operator("o1");
         let proposal = draft(&deployment, &in_force(&deployment), &current);
-        let refused = holder.vote(&proposal, Verdict::Reject).await.expect_err(title);
+        let refused = holder.vote(&proposal, VoteChoice::Reject).await.expect_err(title);
         assert_eq!(reason(&refused), Some(ErrorCode::UnknownValidator), "{title}: {refused}");
     }
     let charter = in_force(&deployment);

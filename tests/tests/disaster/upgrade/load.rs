@@ -11,7 +11,7 @@ use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::{Consistency, GetCharterRequest, ProposalState, TallyState, View};
 use quorate_tests::client::{Draft, Party};
 use quorate_tests::deployment::Deployment;
@@ -124,7 +124,7 @@ impl Lane {
         for operator in &self.operators {
             tokio::time::sleep(PAUSE).await;
             let answer = wait::until("an answer to a vote", WITHIN, async || {
-                match operator.vote(proposal, Verdict::Approve).await {
+                match operator.vote(proposal, VoteChoice::Approve).await {
                     Ok(answer) => Some(Some(answer)),
                     Err(error) => error.problem().filter(|it| it.delay().is_none()).map(|_| None),
                 }

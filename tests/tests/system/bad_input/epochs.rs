@@ -3,7 +3,7 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_proto::pb::v1::charters_client::ChartersClient;
 use quorate_proto::pb::v1::votes_client::VotesClient;
 use quorate_proto::pb::v1::{AmendCharterRequest, SubmitVoteRequest, SubmitVoteResponse};
@@ -38,24 +38,24 @@ async fn a_removed_key_and_a_text_of_the_previous_epoch_are_refused() {
     let mut site = Site::begin().await;
     let old: Proposal = site.halt("service:a");
     site.open(&old).await;
-    let early = vote_note(&site.operators[1], &old, Verdict::Approve);
+    let early = vote_note(&site.operators[1], &old, VoteChoice::Approve);
     submit(&site, &early).await.expect("a vote under its own charter");
     let charter = without_the_last_operator(&site).await;
     site.deployment.charter.statement = charter;
 
-    let late = vote_note(&site.operators[2], &old, Verdict::Approve);
+    let late = vote_note(&site.operators[2], &old, VoteChoice::Approve);
     let expected = refusal("EPOCH_MISMATCH", Code::FailedPrecondition, 7, &["have", "want"]);
     let what = "a vote of the epoch before";
     site.refuses(what, Delta::Untouched, expected, submit(&site, &late)).await;
 
     let new = site.halt("service:b");
     site.open(&new).await;
-    let gone = vote_note(&site.operators[3], &new, Verdict::Approve);
+    let gone = vote_note(&site.operators[3], &new, VoteChoice::Approve);
     let expected = refusal("UNKNOWN_VALIDATOR", Code::PermissionDenied, 8, &["epoch", "key_id"]);
     let what = "a vote of this epoch by a key that left with the last one";
     site.refuses(what, Delta::Untouched, expected, submit(&site, &gone)).await;
     // Signatures that were good for the old text prove nothing about the new one.
-    let moved = Signed::new(Vote::on(&new, Verdict::Approve), early.lines.clone());
+    let moved = Signed::new(Vote::on(&new, VoteChoice::Approve), early.lines.clone());
     let expected = refusal("SIGNATURE_INVALID", Code::InvalidArgument, 3, &["key_id"]);
     let what = "a signature moved from the old text to the new one";
     site.refuses(what, Delta::Untouched, expected, submit(&site, &moved)).await;

@@ -13,7 +13,7 @@ use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::record::{Format, Record};
 use quorate_tests::client::{Draft, Party, now, vote_note};
@@ -149,7 +149,7 @@ pub(crate) fn proposal(RequestInputs { site, agent, open }: &RequestInputs<'_>) 
 
 /// Carries an operator's valid vote, so that only the caller can be the reason for a refusal.
 pub(crate) fn vote(RequestInputs { site, open, .. }: &RequestInputs<'_>) -> Vec<u8> {
-    let note = vote_note(&site.operators[0], open, Verdict::Approve).to_bytes();
+    let note = vote_note(&site.operators[0], open, VoteChoice::Approve).to_bytes();
     pb::SubmitVoteRequest { note, ..Default::default() }.encode_to_vec()
 }
 

@@ -1,7 +1,7 @@
 //! A follower without a quorum or a leader.
 
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::log_client::LogClient;
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::status_client::StatusClient;
@@ -32,7 +32,7 @@ async fn a_follower_without_a_leader_refuses_writes_with_a_retry_delay() {
     let channel = site.connect(&material(&folder), survivor);
 
     // At first it may still forward to the leader, so the outcome is unknown or the leader unreachable.
-    let note = vote_note(&site.operators[1], &proposal, Verdict::Approve).to_bytes();
+    let note = vote_note(&site.operators[1], &proposal, VoteChoice::Approve).to_bytes();
     let vote = || SubmitVoteRequest { note: note.clone(), ..Default::default() };
     let no_quorum = wait::until("NO_QUORUM", WITHIN, || async {
         let status =

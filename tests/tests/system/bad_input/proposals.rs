@@ -5,7 +5,7 @@ use quorate_attest::id::{Digest, Sentence};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::pb::v1::charters_client::ChartersClient;
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::{
@@ -187,7 +187,7 @@ async fn a_late_or_unauthorized_veto_is_refused() {
     site.left("a good veto", Delta::Leaves(1), &before).await;
     let again = veto_by(&site.operators[2], &proposal);
     site.refuses("a veto of what is vetoed", Delta::Untouched, closed, veto(&site, again)).await;
-    let vote = quorate_tests::client::vote_note(&site.operators[2], &proposal, Verdict::Approve);
+    let vote = quorate_tests::client::vote_note(&site.operators[2], &proposal, VoteChoice::Approve);
     let request =
         quorate_proto::pb::v1::SubmitVoteRequest { note: vote.to_bytes(), ..Default::default() };
     let votes = quorate_proto::pb::v1::votes_client::VotesClient::new(site.operator(2));

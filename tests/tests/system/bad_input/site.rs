@@ -10,7 +10,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_platform::authority::Authority;
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::tls::TlsMaterial;
@@ -221,7 +221,7 @@ impl Site {
         let proposal = self.halt(target);
         self.open(&proposal).await;
         for party in &self.operators[..=self.charter().operator.len() / 2] {
-            let note = vote_note(party, &proposal, Verdict::Approve).to_bytes();
+            let note = vote_note(party, &proposal, VoteChoice::Approve).to_bytes();
             let request = SubmitVoteRequest { note, ..Default::default() };
             let voted = VotesClient::new(self.operator(0)).submit_vote(request).await;
             voted.unwrap_or_else(|status| panic!("{status}\n{}", self.deployment.logs()));

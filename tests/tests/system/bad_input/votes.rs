@@ -7,7 +7,7 @@ use quorate_attest::number::Epoch;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_platform::key_file;
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::votes_client::VotesClient;
@@ -66,7 +66,7 @@ async fn a_malformed_or_forged_vote_is_not_counted() {
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
     let voter = site.operators[1].clone();
-    let good = vote_note(&voter, &proposal, Verdict::Approve);
+    let good = vote_note(&voter, &proposal, VoteChoice::Approve);
     let text = String::from_utf8(good.to_bytes()).expect("text");
 
     let mut flipped = good.clone();
@@ -169,7 +169,7 @@ async fn an_ineligible_or_late_vote_is_refused_by_the_state_machine() {
     site.open(&proposal).await;
     let voter = site.operators[1].clone();
 
-    let never_opened = vote_note(&voter, &site.halt("service:b"), Verdict::Approve);
+    let never_opened = vote_note(&voter, &site.halt("service:b"), VoteChoice::Approve);
     let expected = refusal("UNKNOWN_PROPOSAL", Code::NotFound, 1, &["name"]);
     let what = "a vote on a proposal that was never opened";
     site.refuses(what, Delta::Untouched, expected, submit(&site, never_opened.to_bytes())).await;
@@ -177,7 +177,7 @@ async fn an_ineligible_or_late_vote_is_refused_by_the_state_machine() {
     // Only operators have a voice on `halt`.
     let agent = site.deployment.agent_party("n1");
     let expected = refusal("ROLE_NOT_ALLOWED", Code::PermissionDenied, 8, &["role", "admits"]);
-    let note = vote_note(&agent, &proposal, Verdict::Approve).to_bytes();
+    let note = vote_note(&agent, &proposal, VoteChoice::Approve).to_bytes();
     site.refuses("a validator without a voice", Delta::Untouched, expected, submit(&site, note))
         .await;
 
@@ -185,7 +185,7 @@ async fn an_ineligible_or_late_vote_is_refused_by_the_state_machine() {
         ("an hour ago", in_seconds(0).saturating_sub(Span::from_secs(3_600))),
         ("year 9999", in_seconds(250_000_000_000)),
     ] {
-        let mut vote = Vote::on(&proposal, Verdict::Approve);
+        let mut vote = Vote::on(&proposal, VoteChoice::Approve);
         vote.expires = expires;
         let note = voter.signer().signed(vote).to_bytes();
         let expected =
@@ -199,7 +199,7 @@ async fn an_ineligible_or_late_vote_is_refused_by_the_state_machine() {
     short.expires = in_seconds(3);
     short.nonce = Nonce::from_bytes(random());
     site.open(&short).await;
-    let note = vote_note(&voter, &short, Verdict::Approve).to_bytes();
+    let note = vote_note(&voter, &short, VoteChoice::Approve).to_bytes();
     wait::until_true("the short proposal expires", WITHIN, || in_seconds(0) > short.expires).await;
     wait::until("its void", WITHIN, || async {
         let found = site.operators[0].proposal(&short.id()).await.ok().flatten()?;
@@ -217,7 +217,7 @@ async fn a_replayed_vote_counts_once() {
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
     let voter = &site.operators[1];
-    let good = vote_note(voter, &proposal, Verdict::Approve);
+    let good = vote_note(voter, &proposal, VoteChoice::Approve);
     let first = submit(&site, good.to_bytes()).await.expect("a vote").into_inner();
     assert_eq!(first.tally.as_ref().map(|tally| tally.have), Some(1));
 
@@ -244,7 +244,7 @@ async fn a_replayed_vote_counts_once() {
         ..Default::default()
     };
     let votes = || VotesClient::new(site.operator(0));
-    let third = vote_note(&site.operators[2], &proposal, Verdict::Approve).to_bytes();
+    let third = vote_note(&site.operators[2], &proposal, VoteChoice::Approve).to_bytes();
     let counted = votes().submit_vote(request(third.clone(), &id)).await.expect("a vote");
     let repeated = votes().submit_vote(request(third.clone(), &id)).await.expect("the same");
     assert_eq!(counted.get_ref().tally, repeated.get_ref().tally);
@@ -256,7 +256,7 @@ async fn a_replayed_vote_counts_once() {
     site.refuses("a request id that is none", Delta::Untouched, MALFORMED, call).await;
 
     // Approve, then reject, both signed: evidence, and neither counts.
-    let second = vote_note(voter, &proposal, Verdict::Reject).to_bytes();
+    let second = vote_note(voter, &proposal, VoteChoice::Reject).to_bytes();
     let expected = refusal("EQUIVOCATION", Code::FailedPrecondition, 7, &["evidence", "key"]);
     let what = "a second verdict";
     site.refuses(what, Delta::Leaves(1), expected, submit(&site, second.clone())).await;
@@ -279,7 +279,7 @@ async fn ten_thousand_repetitions_of_a_vote_count_once() {
     let mut site = Site::begin().await;
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
-    let note = vote_note(&site.operators[1], &proposal, Verdict::Approve).to_bytes();
+    let note = vote_note(&site.operators[1], &proposal, VoteChoice::Approve).to_bytes();
     let first = submit(&site, note.clone()).await.expect("a vote").into_inner();
     let before = site.status().await;
     let mut calls = tokio::task::JoinSet::new();

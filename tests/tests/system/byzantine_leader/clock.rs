@@ -7,7 +7,7 @@ use quorate_attest::preflight;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Cause;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::client::{now, vote_note};
@@ -22,7 +22,7 @@ fn approve_at(stage: &Stage, branch: &mut Branch, time: LogTime, proposal: &Prop
         drop(branch.take_at(time, stage.executor_is_ready(proposal, time)));
     }
     for voter in stage.majority() {
-        drop(branch.take_at(time, Body::Vote(vote_note(voter, proposal, Verdict::Approve))));
+        drop(branch.take_at(time, Body::Vote(vote_note(voter, proposal, VoteChoice::Approve))));
     }
 }
 
@@ -55,7 +55,7 @@ async fn followers_refuse_entries_dated_an_hour_ahead() {
     let opened = stage.operators[0].open_proposal(&proposal).await;
     opened.unwrap_or_else(|error| panic!("{error}\n{}", stage.deployment.logs()));
     for voter in stage.majority() {
-        voter.vote(&proposal, Verdict::Approve).await.expect("a vote");
+        voter.vote(&proposal, VoteChoice::Approve).await.expect("a vote");
     }
     let number = stage.operators[0].decided(&proposal.id(), Duration::from_secs(30)).await;
     let cluster = &stage.deployment.cluster;

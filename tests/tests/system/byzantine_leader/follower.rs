@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::{Body, MachineVersion};
 use quorate_proto::problem::Problem;
 use quorate_tests::client::vote_note;
@@ -69,9 +69,9 @@ async fn a_followers_forgery_never_reaches_the_log() {
     assert_eq!(reason(&status), "SIGNATURE_INVALID");
 
     // A genuine vote passes through any forwarder, because its signature gives the authority.
-    let genuine = Body::Vote(vote_note(voter, &proposal, Verdict::Approve));
+    let genuine = Body::Vote(vote_note(voter, &proposal, VoteChoice::Approve));
     stage.faulty.forwards(leader, &genuine, name).await.expect("a good vote");
-    stage.operators[0].vote(&proposal, Verdict::Approve).await.expect("a vote");
+    stage.operators[0].vote(&proposal, VoteChoice::Approve).await.expect("a vote");
     let number = stage.operators[0].decided(&proposal.id(), WITHIN).await;
     let cluster = &stage.deployment.cluster;
     let decision = stage.operators[0].decision(cluster, number).await.expect("the decision");

@@ -4,7 +4,7 @@ use quorate_attest::certificate::CertificateRefused;
 use quorate_attest::history::LeafRefused;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::client::vote_note;
@@ -18,7 +18,7 @@ async fn a_forged_vote_is_applied_by_all_and_cosigned_by_none() {
     let mut branch = stage.base.clone();
     let proposal = stage.halt("service:a");
     drop(branch.take(Body::Open(proposal.clone())));
-    drop(branch.take(Body::Vote(vote_note(&stage.operators[0], &proposal, Verdict::Approve))));
+    drop(branch.take(Body::Vote(vote_note(&stage.operators[0], &proposal, VoteChoice::Approve))));
     drop(branch.take(Body::Vote(stage.forged_vote(&stage.operators[2], &proposal))));
     let (index, decision) = branch.decision();
     assert_eq!(decision.votes.lines.len(), 2, "M = 2, one of them forged");

@@ -14,7 +14,7 @@ use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote, VoteChoice};
 use quorate_core::Body;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
@@ -175,7 +175,7 @@ impl Stage {
             drop(branch.take(self.executor_is_ready(proposal, now())));
         }
         for voter in voters {
-            drop(branch.take(Body::Vote(vote_note(voter, proposal, Verdict::Approve))));
+            drop(branch.take(Body::Vote(vote_note(voter, proposal, VoteChoice::Approve))));
         }
         branch.decision().0
     }
@@ -201,7 +201,7 @@ impl Stage {
 
     /// Returns a vote with a forged signature of `voter`.
     pub(crate) fn forged_vote(&self, voter: &Party, proposal: &Proposal) -> Signed<Vote> {
-        let mut vote = vote_note(voter, proposal, Verdict::Approve);
+        let mut vote = vote_note(voter, proposal, VoteChoice::Approve);
         for line in &mut vote.lines {
             line.payload = random::<64>().to_vec();
         }

@@ -2,7 +2,7 @@
 
 use quorate_attest::refusal::Cause;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::byzantine::cosigners;
@@ -99,7 +99,7 @@ pub(crate) async fn vetoed(stage: &Stage, branch: &mut Branch) -> u64 {
     stage.faulty.feed(&HONEST, branch).await;
     stage.sends_veto(&stage.operators[2], &proposal).await;
     for voter in stage.majority() {
-        drop(branch.take(Body::Vote(vote_note(voter, &proposal, Verdict::Approve))));
+        drop(branch.take(Body::Vote(vote_note(voter, &proposal, VoteChoice::Approve))));
     }
     branch.decision().0
 }

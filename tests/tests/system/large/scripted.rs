@@ -13,7 +13,7 @@ use quorate_attest::number::Sequence;
 use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Verdict;
+use quorate_attest::vote::VoteChoice;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{self as pb, DecisionState};
 use quorate_tests::client::{Party, now, vote_note};
@@ -172,7 +172,7 @@ async fn a_ban_a_view_change_and_a_declaration_are_certified_at_200_members() {
     let ban = site.create(&["ban-peer", "peer:x", "--param", "ttl-ms=3600000"]).await;
     assert_eq!(ban.executor.len(), 200);
     // All 200 approvals arrive in one note, which is more than the leaf needs.
-    let mut note = vote_note(&site.agents[0], &ban, Verdict::Approve);
+    let mut note = vote_note(&site.agents[0], &ban, VoteChoice::Approve);
     note.lines = site.agents.iter().map(|agent| agent.signer().sign(&note.statement)).collect();
     let request = pb::SubmitVoteRequest { note: note.to_bytes(), ..Default::default() };
     deployment.operator("o1").client.submit_vote(request).await.expect("the votes count");
@@ -183,7 +183,7 @@ async fn a_ban_a_view_change_and_a_declaration_are_certified_at_200_members() {
     let target = format!("member:{}", qualified(200));
     let change = site.create(&["force-view-change", &target, "--param", "height=7"]).await;
     for agent in &site.agents[..133] {
-        agent.vote(&change, Verdict::Approve).await.expect("the vote counts");
+        agent.vote(&change, VoteChoice::Approve).await.expect("the vote counts");
     }
     let decision = site.certified(&change).await;
     assert_eq!(decision.votes.lines.len(), 133);

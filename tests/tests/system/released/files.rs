@@ -6,7 +6,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::Origin;
 use quorate_attest::key::{CosignSigner, NoteSigner};
 use quorate_attest::remediation::{Class, Kind};
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::{Body, Command, Machine};
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
@@ -81,12 +81,12 @@ async fn stores_open_to_the_same_hash_and_decide_the_open_proposal() {
 
     // Ana's guard holds the approval that the released program signed.
     let (guard, ana) = (Guard::beside(&copy.path("operators/ana/key.pem")), operator(&copy, "ana"));
-    let rejection = guard.sign_vote(&ana, Vote::on(&open, Verdict::Reject));
+    let rejection = guard.sign_vote(&ana, Vote::on(&open, VoteChoice::Reject));
     assert!(matches!(rejection, Err(GuardError::SignedOtherwise { .. })), "{rejection:?}");
-    guard.sign_vote(&ana, Vote::on(&open, Verdict::Approve)).expect("the same vote again");
+    guard.sign_vote(&ana, Vote::on(&open, VoteChoice::Approve)).expect("the same vote again");
 
     for id in ["ben", "chen"] {
-        let vote = Body::Vote(operator(&copy, id).signed(Vote::on(&open, Verdict::Approve)));
+        let vote = Body::Vote(operator(&copy, id).signed(Vote::on(&open, VoteChoice::Approve)));
         let (mut at, time) = (machine.state().applied(), machine.state().time());
         at.index += 1;
         machine.apply(at, Command::internal(time, vote)).outcome.expect("the vote counts");

@@ -2,7 +2,7 @@
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::key::NoteSigner;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_platform::key_file;
 
@@ -44,6 +44,6 @@ fn the_journal_the_gate_state_and_the_vote_guard_open() {
     let key = copy.path("agent-n1/vote.pem");
     let signer = NoteSigner::new(line.key.name().clone(), key_file::load(&key).expect("a key"));
     let guard = Guard::beside(&key).in_directory(&copy.path("agent-n1/data"), &line.key);
-    let rejection = guard.sign_vote(&signer, Vote::on(&decision.proposal, Verdict::Reject));
+    let rejection = guard.sign_vote(&signer, Vote::on(&decision.proposal, VoteChoice::Reject));
     assert!(matches!(rejection, Err(GuardError::SignedOtherwise { .. })), "{rejection:?}");
 }

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use self::watch::{Conclusion, Votes, Watch, witness};
 use super::baseline::value;
 use crate::action::chain::{Chain, ChainState, Peer};
-use crate::action::{Verdict, Witness};
+use crate::action::{MeasuredEffect, Witness};
 use crate::execute::{Executor, VerifiedDecision};
 use crate::host::patience::timeout;
 use crate::member::text::list;
@@ -36,7 +36,7 @@ const WINDOW_MIN: Duration = Duration::from_secs(15);
 const RELAYS_MAX: usize = 12;
 
 /// Returns whether the ban is in place on this host, whatever it did to the chain.
-pub(in crate::execute) fn is_enforced(verdict: &Verdict) -> bool {
+pub(in crate::execute) fn is_enforced(verdict: &MeasuredEffect) -> bool {
     verdict.after.get(ENFORCED).value().is_some()
 }
 
@@ -52,9 +52,9 @@ impl Executor {
     pub(in crate::execute) async fn judge_ban(
         &self,
         (order, before): (&VerifiedDecision, &Witness),
-        verdict: Verdict,
+        verdict: MeasuredEffect,
         window: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let chain = self.chain_of_ban(order).filter(|_| verdict.effect == Effect::Effective);
         let Some(chain) = chain.filter(|_| !mutant::is("verdict-ignores-chain")) else {
             return verdict;
@@ -67,7 +67,7 @@ impl Executor {
         };
         let after = witness(state.as_ref(), self.banned_member(order).as_ref());
         let after = verdict.after.merged(&after).with(ENFORCED, value("yes"));
-        Verdict { effect, after, difference: format!("{said}; {}", verdict.difference) }
+        MeasuredEffect { effect, after, difference: format!("{said}; {}", verdict.difference) }
     }
 
     fn chain_of_ban(&self, order: &VerifiedDecision) -> Option<&dyn Chain> {

@@ -20,8 +20,8 @@ use quorate_platform::resolve;
 pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Measure, Observation, Order,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, ConditionResult, Description, Execution, Measure, MeasuredEffect, Observation,
+    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::member::wait::Wait;
 
@@ -146,12 +146,17 @@ impl<B: Blocker> AddressBan<B> {
     }
 
     /// Checks that all of `addresses` are blocked and disconnected, or for an unban that none is blocked.
-    async fn verdict(&self, kind: Kind, addresses: &Addresses, deadline: Duration) -> Verdict {
+    async fn verdict(
+        &self,
+        kind: Kind,
+        addresses: &Addresses,
+        deadline: Duration,
+    ) -> MeasuredEffect {
         let blocked = match self.blocked(deadline).await {
             Ok(blocked) => among(addresses, &blocked),
             Err(difference) => {
                 let after = Witness::default().with(BLOCKED, Measure::Unreachable);
-                return Verdict { effect: Effect::Inconclusive, after, difference };
+                return MeasuredEffect { effect: Effect::Inconclusive, after, difference };
             }
         };
         let is_ban = kind == Kind::BanPeer;
@@ -164,7 +169,7 @@ impl<B: Blocker> AddressBan<B> {
         } else {
             (Effect::Ineffective, format!("still blocked: {}", list(&blocked)))
         };
-        Verdict { effect, after: witness(addresses, &blocked), difference }
+        MeasuredEffect { effect, after: witness(addresses, &blocked), difference }
     }
 
     async fn disconnected(&self, addresses: &Addresses, deadline: Duration) -> (Effect, String) {
@@ -249,7 +254,7 @@ impl<B: Blocker> Adapter for AddressBan<B> {
         under(order, self.unban(&read(&prepared.witness, ADDRESSES))).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.verdict(prepared.action.kind, &read(&prepared.witness, ADDRESSES), deadline).await
     }
 
@@ -276,7 +281,7 @@ impl<B: Blocker> Adapter for AddressBan<B> {
         prepared: &Prepared,
         _proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         self.verdict(Kind::UnbanPeer, &added(prepared), deadline).await
     }
 }

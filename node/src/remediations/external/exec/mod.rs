@@ -33,8 +33,8 @@ use self::document::{
 };
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Measure, MemberReader, Observation, Order,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Finding, Measure, MeasuredEffect, MemberReader,
+    Observation, Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::host::program::{CallFailed, Program};
 use crate::member::site::Site;
@@ -229,12 +229,12 @@ impl ExecAdapter {
         prepared: &Prepared,
         measured: Subject,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let mut request = request("verify", &prepared.action);
         request.witness = Some(witness_json(&prepared.witness));
         let answered = match self.ask::<VerifyJson>(&request, deadline).await {
             Ok(answered) => answered,
-            Err(failure) => return Verdict::unmeasured(failure),
+            Err(failure) => return MeasuredEffect::unmeasured(failure),
         };
         let after = witness_of(answered.witness);
         let (effect, difference) = match answered.effect.parse::<Effect>() {
@@ -246,7 +246,7 @@ impl ExecAdapter {
                 (Effect::Inconclusive, format!("the effect {:?} is not valid", answered.effect))
             }
         };
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     }
 
     async fn act(&self, call: &'static str, prepared: &Prepared, order: &Order) -> Execution {
@@ -356,7 +356,7 @@ impl Adapter for ExecAdapter {
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.measured(prepared, Subject::Effect, deadline).await
     }
 
@@ -365,7 +365,7 @@ impl Adapter for ExecAdapter {
         prepared: &Prepared,
         _: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         self.measured(prepared, Subject::Rollback, deadline).await
     }
 

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use super::ExecAdapter;
 use crate::action::role::{Roles, Starts};
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, PermitOffers, Plan, Precondition,
-    Preflight, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PermitOffers,
+    Plan, Precondition, Preflight, PrepareRefused, Prepared,
 };
 use crate::member::copies::Copies;
 use crate::member::service::{MANAGERS, Service};
@@ -268,7 +268,7 @@ impl Adapter for StartAlone {
         self.program.execute(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let verdict = self.program.verify(prepared, deadline).await;
         // A program cannot measure a stopped member, and an inconclusive outcome would hold the slot.
         if verdict.effect == Effect::Inconclusive
@@ -276,7 +276,7 @@ impl Adapter for StartAlone {
             && !self.service.is_starting_or_running().await
         {
             let difference = "the survivor does not run; see its log".to_owned();
-            return Verdict { effect: Effect::Ineffective, difference, ..verdict };
+            return MeasuredEffect { effect: Effect::Ineffective, difference, ..verdict };
         }
         verdict
     }
@@ -305,7 +305,7 @@ impl Adapter for StartAlone {
         prepared: &Prepared,
         proposal: &ProposalId,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         if prepared.action.kind == Kind::DeclareDead {
             return survivor::verify_put_back(Some(&self.service), &self.copies, proposal).await;
         }

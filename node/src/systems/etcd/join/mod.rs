@@ -24,8 +24,8 @@ use quorate_attest::remediation::Kind;
 
 use super::EtcdAdapter;
 use crate::action::{
-    Action, Adapter, Description, Execution, Observation, Order, Plan, Preflight, PrepareRefused,
-    Prepared, Verdict,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan, Preflight,
+    PrepareRefused, Prepared,
 };
 use crate::host::GateConfig;
 use crate::remediations::declare::readmit::with_marker;
@@ -73,7 +73,7 @@ impl Adapter for Joiner {
         self.join(prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.verdict(prepared, deadline).await
     }
 

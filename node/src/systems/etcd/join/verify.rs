@@ -10,7 +10,7 @@ use super::super::repair::SEND_SNAPSHOTS;
 use super::super::roster::ASK;
 use super::Joiner;
 use super::cluster::REVISION;
-use crate::action::{Prepared, Verdict};
+use crate::action::{MeasuredEffect, Prepared};
 use crate::member::wait::Wait;
 
 /// The pause between two attempts, each of which may scan all keys on two members.
@@ -20,7 +20,7 @@ const DIVERGED: &str = "if the cluster was once started alone, its log may lack 
 impl Joiner {
     /// Measures the effect. A member that may be a voter is never reported as ineffective, because that
     /// outcome tombstones it, and stopping it could cost the quorum.
-    pub(super) async fn verdict(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    pub(super) async fn verdict(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         // The last survey takes up to two calls.
         let end = Instant::now() + deadline.saturating_sub(2 * ASK);
         let site = self.site(&prepared.action).await;
@@ -39,7 +39,7 @@ impl Joiner {
                 Err(why) => (Effect::Inconclusive, why),
             },
         };
-        Verdict { effect, after: self.survey(ASK).await.witness(), difference }
+        MeasuredEffect { effect, after: self.survey(ASK).await.witness(), difference }
     }
 
     /// Waits until the member serves the cluster's data, and describes what was found.

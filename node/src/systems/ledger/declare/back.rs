@@ -14,7 +14,7 @@ use super::super::LedgerAdapter;
 use super::act::{Declaration, Method};
 use super::measure::PROCESS;
 use super::{Declare, Part};
-use crate::action::{Execution, Order, Prepared, Verdict, Witness};
+use crate::action::{Execution, MeasuredEffect, Order, Prepared, Witness};
 use crate::member::copies::name_of;
 
 const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
@@ -45,7 +45,7 @@ impl LedgerAdapter {
         declare: &Declare,
         prepared: &Prepared,
         proposal: &ProposalId,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let (effect, difference) = match Declaration::of(&prepared.action) {
             Err(why) => (Effect::Inconclusive, why.to_string()),
             Ok(declared) if declared.survivor == self.member && declared.method != Method::Exec => {
@@ -59,7 +59,7 @@ impl LedgerAdapter {
             },
         };
         let after = Witness::default().with(PROCESS, declare.process());
-        Verdict { effect, after, difference }
+        MeasuredEffect { effect, after, difference }
     }
 }
 

@@ -20,8 +20,8 @@ use super::super::replica::Comparison;
 use super::survivor::until;
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{
-    Action, Execution, Interruption, Measure, Order, Plan, Precondition, PrepareRefused, Prepared,
-    Verdict, Witness,
+    Action, Execution, Interruption, Measure, MeasuredEffect, Order, Plan, Precondition,
+    PrepareRefused, Prepared, Witness,
 };
 use crate::host::patience;
 use crate::member::wait::Wait;
@@ -200,7 +200,7 @@ impl LedgerAdapter {
         declare: &Declare,
         prepared: &Prepared,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
@@ -219,7 +219,7 @@ impl LedgerAdapter {
                 Err(why) => (Effect::Ineffective, why),
             };
             if is_final || !wait.again().await {
-                return Verdict { effect, after: now.witness(), difference };
+                return MeasuredEffect { effect, after: now.witness(), difference };
             }
         }
     }

@@ -47,7 +47,7 @@ use self::act::{Declaration, Method, Seat};
 use super::LedgerAdapter;
 use super::cluster::{Vault, heights};
 use crate::action::{
-    Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Execution, MeasuredEffect, Order, PermitOffers, Plan, PrepareRefused, Prepared, Witness,
 };
 use crate::host::{GateConfig, Supervisor};
 use crate::member::copies::Copies;
@@ -210,10 +210,10 @@ impl LedgerAdapter {
         declare: &Declare,
         prepared: &Prepared,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         match Declaration::prepared(prepared) {
             Ok(declared) => self.judged(declare, &declared, prepared, deadline).await,
-            Err(why) => Verdict::unmeasured(why),
+            Err(why) => MeasuredEffect::unmeasured(why),
         }
     }
 }

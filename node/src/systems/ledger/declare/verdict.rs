@@ -11,7 +11,7 @@ use super::super::replica::Comparison;
 use super::act::{Declaration, Method, Seat};
 use super::measure::{NodeSurvey, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
-use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::action::{Measure, MeasuredEffect, Prepared, Witness};
 use crate::member::text::list;
 use crate::member::wait::Wait;
 
@@ -24,7 +24,7 @@ impl LedgerAdapter {
         declared: &Declaration,
         prepared: &Prepared,
         deadline: Duration,
-    ) -> Verdict {
+    ) -> MeasuredEffect {
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
@@ -46,7 +46,7 @@ impl LedgerAdapter {
             };
             // Replicas that are a block apart agree a moment later; what is lost stays lost.
             if effect == Effect::Effective || !wait.again().await {
-                return Verdict { effect, after, difference };
+                return MeasuredEffect { effect, after, difference };
             }
         }
     }

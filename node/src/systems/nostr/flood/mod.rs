@@ -19,8 +19,8 @@ use self::meter::{Limit, Meter};
 use super::{is_pubkey, pubkey_of, relay};
 use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Finding, Observation, Order,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, ConditionResult, Description, Execution, Finding, MeasuredEffect, Observation,
+    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared,
 };
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
@@ -184,7 +184,7 @@ impl Adapter for FloodAdapter {
         execution
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         self.inner.verify(prepared, deadline).await
     }
 

@@ -17,7 +17,7 @@ use self::tally::{VoteCount, VoteStatus};
 use super::{Charter, ClassPolicy, Party};
 use crate::id::{ClusterId, Domain, KeyName, MemberId};
 use crate::remediation::{Class, Kind};
-use crate::vote::Verdict;
+use crate::vote::VoteChoice;
 
 /// Returns k = ⌊(n + f) / 2⌋ + 1, so that any two sets of k coordinators share more than f.
 pub const fn coordinator_threshold(coordinators: u32, faults: u32) -> u32 {
@@ -183,14 +183,14 @@ impl Electorate {
     /// the operators, then the observers by voice.
     pub fn roll_call(
         &self,
-        votes: &[(KeyName, Verdict)],
+        votes: &[(KeyName, VoteChoice)],
         equivocators: &BTreeSet<KeyName>,
     ) -> (Tally, Vec<KeyName>) {
         let mut cursor = Cursor { votes, at: 0 };
         let mut vote = |name: &KeyName| match cursor.find(name) {
             _ if equivocators.contains(name) => VoteStatus::Against,
-            Some(Verdict::Approve) => VoteStatus::For,
-            Some(Verdict::Reject) => VoteStatus::Against,
+            Some(VoteChoice::Approve) => VoteStatus::For,
+            Some(VoteChoice::Reject) => VoteStatus::Against,
             None => VoteStatus::Open,
         };
         if self.has_parties() {
@@ -256,13 +256,13 @@ fn count(items: usize) -> u32 {
 /// Looks keys up in sorted votes. Each vote is counted against all keys, which mostly come in order,
 /// so the next position is tried before a search.
 struct Cursor<'a> {
-    votes: &'a [(KeyName, Verdict)],
+    votes: &'a [(KeyName, VoteChoice)],
     /// All votes before this position sort before the key that was looked up last, or are its own.
     at: usize,
 }
 
 impl Cursor<'_> {
-    fn find(&mut self, name: &KeyName) -> Option<Verdict> {
+    fn find(&mut self, name: &KeyName) -> Option<VoteChoice> {
         let order = |at: usize| self.votes.get(at).map(|(voter, _)| voter.cmp(name));
         let is_past = || self.at.checked_sub(1).and_then(order).is_none_or(Ordering::is_lt);
         let found = match order(self.at) {

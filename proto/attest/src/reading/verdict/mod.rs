@@ -98,7 +98,7 @@ words!(Cause {
 
 /// The state of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verdict {
+pub struct ClusterHealth {
     /// Whether it serves.
     pub state: ServiceState,
     /// The reason, unless it serves.
@@ -136,11 +136,11 @@ pub enum Concern {
 
 impl ClusterReport {
     /// Judges the cluster.
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> ClusterHealth {
         self.with_states_compared().as_ref().unwrap_or(self).judge_by_roster()
     }
 
-    fn judge_by_roster(&self) -> Verdict {
+    fn judge_by_roster(&self) -> ClusterHealth {
         let Some(roster) = self.roster() else { return self.judge() };
         let mut verdict = self.counted_by(&roster).judge();
         for difference in describe::differences(&roster) {
@@ -158,12 +158,12 @@ impl ClusterReport {
         for name in removed.chain(roster.unguarded().map(|peer| peer.name.clone())) {
             verdict.concerns.insert(name, Concern::Differs);
         }
-        Verdict { unlisted: roster.removed, ..verdict }
+        ClusterHealth { unlisted: roster.removed, ..verdict }
     }
 
     /// Judges the cluster for a coordinator without a quorum, which may be the one that is cut off. If it
     /// hears only a minority, it names the members that it cannot reach, and calls none of them down.
-    pub fn verdict_of_minority(&self) -> Option<Verdict> {
+    pub fn verdict_of_minority(&self) -> Option<ClusterHealth> {
         let counted = self.roster().map_or_else(|| self.clone(), |roster| self.counted_by(&roster));
         let verdict = counted.judge();
         let (heard, silent): (Vec<_>, Vec<_>) =
@@ -191,10 +191,10 @@ impl ClusterReport {
         parts.extend(counted.describe(heard.into_iter()));
         let cause = (ServiceState::Unknown, Cause::Unreachable);
         let unknown = counted.conclude(cause, verdict.since, parts.join("; "), FirstStep::Status);
-        Some(Verdict { missing: Vec::new(), ..unknown })
+        Some(ClusterHealth { missing: Vec::new(), ..unknown })
     }
 
-    fn judge(&self) -> Verdict {
+    fn judge(&self) -> ClusterHealth {
         let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
         let decided = decided.or_else(|| self.wrong_data()).or_else(|| self.planned_halt());
         decided.unwrap_or_else(|| match self.stall().or_else(|| self.outage()) {
@@ -209,13 +209,13 @@ impl ClusterReport {
         since: Option<LogTime>,
         summary: String,
         step: FirstStep,
-    ) -> Verdict {
+    ) -> ClusterHealth {
         let command = Some(step.command(&self.cluster));
         let missing = self.missing().map(|one| one.name.clone()).collect();
         let unstarted = self.missing().filter(|one| one.is_unstarted);
         let unstarted = unstarted.map(|one| one.name.clone()).collect();
         let since = since.map(|since| since.min(self.now));
-        Verdict {
+        ClusterHealth {
             state,
             cause: Some(cause),
             since,
@@ -227,13 +227,13 @@ impl ClusterReport {
         }
     }
 
-    fn serving(&self, summary: String) -> Verdict {
+    fn serving(&self, summary: String) -> ClusterHealth {
         let troubles = self.members.iter().filter_map(MemberReport::trouble);
         let member_causes = BTreeSet::from_iter(troubles.map(|trouble| trouble.cause.clone()));
         let concerns =
             self.members.iter().filter_map(|one| Some((one.name.to_string(), self.concern(one)?)));
         let step = (!member_causes.is_empty()).then_some(FirstStep::Status);
-        Verdict {
+        ClusterHealth {
             state: ServiceState::Serving,
             cause: None,
             since: None,
@@ -260,10 +260,15 @@ impl ClusterReport {
     }
 
     /// Returns the verdict on a halted cluster, which names the command that ends the halt.
-    fn halted(&self, state: ServiceState, halt: &HaltReport, since: Option<LogTime>) -> Verdict {
+    fn halted(
+        &self,
+        state: ServiceState,
+        halt: &HaltReport,
+        since: Option<LogTime>,
+    ) -> ClusterHealth {
         let verdict =
             self.conclude((state, Cause::Halted), since, halt.summary.clone(), FirstStep::Status);
-        Verdict { command: halt.command.clone(), step: None, ..verdict }
+        ClusterHealth { command: halt.command.clone(), step: None, ..verdict }
     }
 
     fn missing(&self) -> impl Iterator<Item = &MemberReport> {
@@ -281,7 +286,7 @@ impl ClusterReport {
         all
     }
 
-    fn wrong_data(&self) -> Option<Verdict> {
+    fn wrong_data(&self) -> Option<ClusterHealth> {
         let strays = self.strays();
         let serving = strays.iter().filter(|one| one.serving_note(self.now).is_some());
         let since = serving.map(|one| one.role_since).min()?;
@@ -293,7 +298,7 @@ impl ClusterReport {
 
     /// Judges a cluster in which so many members have halted by plan that it cannot go on. Fewer may be
     /// lying, and must not silence the page of an outage.
-    fn planned_halt(&self) -> Option<Verdict> {
+    fn planned_halt(&self) -> Option<ClusterHealth> {
         let halted = || self.voters().filter(|one| one.has_cause(&[cause::PLANNED_HALT]));
         (votes(halted()) > self.spare()).then(|| {
             let summary = because("it has reached a planned halt", &self.describe(self.voters()));
@@ -303,7 +308,7 @@ impl ClusterReport {
         })
     }
 
-    fn unheard(&self) -> Option<Verdict> {
+    fn unheard(&self) -> Option<ClusterHealth> {
         let is_heard = |one: &MemberReport| one.has_agent == Some(true) || one.answers.is_some();
         if self.members.iter().any(is_heard) {
             return None;
@@ -328,7 +333,7 @@ impl ClusterReport {
         ))
     }
 
-    fn split(&self) -> Option<Verdict> {
+    fn split(&self) -> Option<ClusterHealth> {
         let readings = self.readings(|one| one.seat != Seat::Enforcer);
         let names_of_writers = readings.writers();
         let mut writers = Vec::from_iter(&self.members);
@@ -346,7 +351,7 @@ impl ClusterReport {
         })
     }
 
-    fn under_declaration(&self) -> Option<Verdict> {
+    fn under_declaration(&self) -> Option<ClusterHealth> {
         let (number, start) = self.declaring.filter(|_| self.awaits_survivor)?;
         if start == Some(StartKind::First) {
             let summary = format!("decision {number} is starting it for the first time");
@@ -379,7 +384,7 @@ impl ClusterReport {
         self.needs_cold_start && !is_formed && !can_form && (live > 1 || self.voters().count() == 1)
     }
 
-    fn explain(&self, outage: Outage) -> Verdict {
+    fn explain(&self, outage: Outage) -> ClusterHealth {
         let Outage { cause, since, summary, step, is_young } = outage;
         let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
         let is_whole = self.voters_that(Condition::Gone).next().is_none();
@@ -406,7 +411,7 @@ impl ClusterReport {
     }
 
     /// Judges a cluster of which neither an outage nor a write is known.
-    fn unknown(&self) -> Verdict {
+    fn unknown(&self) -> ClusterHealth {
         let summary = because("too few members are known to work", &self.describe(self.voters()));
         let is_refused = |one: &MemberReport| one.has_cause(&[cause::LOGIN_REFUSED]);
         // A member that refuses a login is as likely to serve as it was before.
@@ -427,7 +432,7 @@ impl ClusterReport {
     }
 
     /// Judges a cluster of which no outage is known.
-    fn in_service(&self) -> Verdict {
+    fn in_service(&self) -> ClusterHealth {
         let (now, total, needed) = (self.now, self.members.len(), self.needed());
         let is_able = |one: &&MemberReport| one.may_serve(now) && !one.is_unreadable();
         let able = votes(self.voters_that(Condition::Works).filter(is_able));
