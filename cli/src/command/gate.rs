@@ -436,10 +436,12 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             .help("correct this host's clock and let its agent reach the coordinators"),
         Refusal::NoFreshHead { cause, .. } => {
             let permit = permit::next_step(config);
-            let help = match **cause {
-                Refusal::Unlisted { .. } => format!("{NEW_KEY}. Or, for one start: {permit}"),
-                Refusal::Unsettled { .. } => format!("{SETTLE}. Or, for one start: {permit}"),
-                _ => permit,
+            let help = if matches!(**cause, Refusal::Unlisted { .. }) {
+                format!("{NEW_KEY}. Or, for one start: {permit}")
+            } else if matches!(**cause, Refusal::Unsettled { .. }) {
+                format!("{SETTLE}. Or, for one start: {permit}")
+            } else {
+                permit
             };
             let mut failure = of_variant(cause, config).help(help);
             failure.message = words;

@@ -64,6 +64,7 @@ pub trait Chain: Send + Sync + fmt::Debug {
     }
 }
 
+/// The chain as the own node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ChainState {
     /// The height of the newest block.
@@ -79,6 +80,7 @@ pub struct ChainState {
     pub validators: Vec<Validator>,
     /// The peers that relay for the node.
     pub peers: Vec<Peer>,
+    /// The peers that the node needs, if its settings name a number.
     pub peer_minimum: Option<PeerMinimum>,
 }
 
@@ -103,16 +105,21 @@ impl ChainState {
     }
 }
 
+/// One validator of the current set.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Validator {
+    /// Its member, or its key.
     pub name: ValidatorName,
+    /// Its voting power.
     pub power: u64,
     /// The highest block for which the own node has seen it vote. `None` is unknown.
     pub voted: Option<u64>,
 }
 
+/// The name by which a validator is known.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ValidatorName {
+    /// A member of the charter.
     Member(MemberId),
     /// A validator outside the charter, by its key or address.
     Foreign(Word),
@@ -127,9 +134,12 @@ impl ValidatorName {
     }
 }
 
+/// A node that is connected to the own one.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
+    /// The address from which it is connected.
     pub address: IpAddr,
+    /// The member at that address, if there is one.
     pub member: Option<MemberId>,
 }
 
@@ -152,18 +162,22 @@ impl Others {
 /// One agent's word on its own node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Other {
+    /// The state of its node.
     pub state: OtherState,
     /// Its last known height, unless it is on another chain.
     pub height: Option<u64>,
 }
 
+/// The state of another member's node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OtherState {
+    /// It participates.
     Runs,
     /// It answers its agent, but does not participate.
     Idle,
     /// Its process may run, but does not answer its agent.
     Unreadable,
+    /// Its process has ended.
     Stopped,
     /// Its agent has not renewed the reading.
     Silent,
@@ -174,6 +188,7 @@ pub enum OtherState {
 pub struct PeerMinimum {
     /// The setting's name in the node's configuration.
     pub setting: &'static str,
+    /// The setting's value.
     pub count: usize,
     /// The connections that the node counts beside [`ChainState::peers`], and that no ban cuts.
     pub local: usize,
@@ -182,7 +197,9 @@ pub struct PeerMinimum {
 /// Two conflicting messages that one key has signed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Conflict {
+    /// The owner of the key.
     pub signer: ValidatorName,
+    /// The block that both messages are about.
     pub height: u64,
     /// The bytes that `[evidence]` accepts, which are the same on every agent. `None` for two
     /// proposals, which a restarted honest validator signs too.

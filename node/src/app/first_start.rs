@@ -8,8 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_attest::reading::ReadingProblem;
-use quorate_attest::reading::{ReadingNote, Source};
+use quorate_attest::reading::{ReadingNote, ReadingProblem, Source};
 use quorate_platform::blocking;
 use quorate_platform::resolve::timeout;
 

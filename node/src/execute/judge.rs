@@ -14,8 +14,7 @@ use quorate_attest::mutant;
 use super::act::PrepareError;
 use super::claim::RECOVERED;
 use super::{Executor, GateWait, Settled, VerifiedDecision, orders_of};
-use crate::action::plan;
-use crate::action::{Prepared, fencing, plan_of};
+use crate::action::{Prepared, fencing, plan, plan_of};
 use crate::journal::Entry;
 use crate::log::trust::DecisionStatus;
 

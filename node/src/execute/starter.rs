@@ -189,7 +189,10 @@ impl Starter {
     async fn may_stop(&self, history: &History, start: &Proposal) -> bool {
         let Readings { name, quorum, .. } = &self.readings;
         let host = (history.charter(), name);
-        if self.adapters.consent().judge_open(host, &**quorum, start).await.is_err() {
+        // Under old rules the start would be declined, so its hold would only stop the member.
+        if history.charter().is_upgrade_pending()
+            || self.adapters.consent().judge_open(host, &**quorum, start).await.is_err()
+        {
             return false;
         }
         let own = self.readings.own().filter(|note| note.is_fresh(self.readings.clock.now()));

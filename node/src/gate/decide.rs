@@ -28,13 +28,12 @@ use super::wire::Answer;
 use super::{unsettled, used};
 use crate::config::Config;
 use crate::gate::grounds::{PeerAgents, TlsPeers, Uptime};
-use crate::host::arming;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::launch::Launch;
-use crate::host::{GateConfig, Place, returning};
+use crate::host::{GateConfig, Place, arming, returning};
 use crate::log::trust::{Anchor, View};
 use crate::systems::system_file::{self, FileStart};
 

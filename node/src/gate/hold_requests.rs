@@ -3,8 +3,7 @@
 
 use std::path::PathBuf;
 
-use quorate_attest::id::Nonce;
-use quorate_attest::id::Sentence;
+use quorate_attest::id::{Nonce, Sentence};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

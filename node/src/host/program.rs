@@ -16,8 +16,7 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
-use futures::future::{FusedFuture as _, FutureExt as _, try_join};
+use futures::future::{BoxFuture, FusedFuture as _, FutureExt as _, try_join};
 use quorate_attest::id::ProposalId;
 use rustix::process::{Pid, Signal};
 use thiserror::Error;

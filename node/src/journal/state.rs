@@ -5,8 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use quorate_attest::charter::AgentLine;
-use quorate_attest::charter::Version;
+use quorate_attest::charter::{AgentLine, Version};
 use quorate_attest::id::{ClusterId, Digest, JournalInstance, KeyName, MemberId, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{FencingToken, Sequence};

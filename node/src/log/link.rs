@@ -34,9 +34,8 @@ use super::quorum::{
     Unanswered,
 };
 use super::trust::View;
-use crate::probe::NO_RESTART_FACT;
-use crate::probe::Reading;
 use crate::probe::detect::PeerFact;
+use crate::probe::{NO_RESTART_FACT, Reading};
 
 /// Most proposals of one cluster that may be open.
 const PROPOSALS_MAX: i32 = 64;

@@ -3,8 +3,7 @@
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
-use crate::action::DiskError;
-use crate::action::{MemberReader, PREFLIGHT_MAX};
+use crate::action::{DiskError, MemberReader, PREFLIGHT_MAX};
 use crate::host::patience;
 use crate::probe;
 

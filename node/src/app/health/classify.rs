@@ -11,22 +11,28 @@ pub enum ProcessState {
     Runs,
     /// It has not answered yet, and is within `start_ms`.
     Starting,
+    /// It is a gate that has not opened yet.
     AtGate,
     /// A signal has stopped it.
     Paused,
     /// Its manager names no process, but may start one.
     Pending,
+    /// It has no process.
     Ended,
 }
 
 /// Everything that the condition depends on.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Signs {
+    /// The state of its process.
     pub process: ProcessState,
+    /// Its newest probe has passed.
     pub passes_probe: bool,
+    /// Its reading says that it takes part in its cluster.
     pub participates: bool,
     /// It answers its probe with an error, or its system names a cause that is not fatal.
     pub answers: bool,
+    /// Its system names a fatal cause.
     pub has_fatal_trouble: bool,
     /// It works on its disk, or waits for it.
     pub is_busy: bool,

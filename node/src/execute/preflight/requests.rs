@@ -10,8 +10,7 @@ use std::time::Duration;
 use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::ReadingProblem;
-use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_attest::reading::{Reading, ReadingNote, ReadingProblem, Source};
 use quorate_attest::remediation::Kind;
 
 use super::INTERVAL;

@@ -9,8 +9,9 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{AcceptedLoss, Extent, Loss};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::ReadingProblem;
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source, weigh};
+use quorate_attest::reading::{
+    ClusterReadings, Reading, ReadingNote, ReadingProblem, Role, Source, weigh,
+};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 

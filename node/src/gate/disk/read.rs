@@ -10,8 +10,7 @@ use quorate_attest::reading::data::{Replication, Start};
 use tokio::time::timeout;
 
 use super::report::DiskReport;
-use crate::action::DiskError;
-use crate::action::Permits;
+use crate::action::{DiskError, Permits};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{GateConfig, Place};

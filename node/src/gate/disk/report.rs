@@ -99,9 +99,13 @@ pub enum Awaited {
 /// The refusal of a start on an emptied, rolled-back or foreign disk.
 #[derive(Debug)]
 pub struct WrongData {
+    /// The member that may not start.
     pub member: MemberId,
+    /// The way in which its disk is wrong.
     pub class: DiskClass,
+    /// That fault in words.
     pub fact: String,
+    /// What has to happen before it starts.
     pub awaited: Awaited,
     /// Whether the member has participated.
     pub has_mark: bool,

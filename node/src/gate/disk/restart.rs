@@ -2,9 +2,8 @@
 
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_attest::reading::ClusterReadings;
-use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
+use quorate_attest::reading::{ClusterReadings, ReadingProblem};
 use quorate_attest::remediation::Kind;
 
 use super::read::read;

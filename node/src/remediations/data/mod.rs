@@ -61,11 +61,11 @@ pub(crate) use self::repository::Repository;
 pub(crate) use self::request::{PARAMETERS, required_backup};
 pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
-use crate::action::DiskError;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
-    Order, Parameters, PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Witness,
+    Action, Adapter, Description, DiskError, Execution, Measure, MeasuredEffect, MemberReader,
+    Observation, Order, Parameters, PermitOffers, Plan, Preflight, PrepareRefused, Prepared,
+    Witness,
 };
 use crate::member::service::Service;
 use crate::member::site::Site;

@@ -10,8 +10,7 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
 use tokio_util::sync::CancellationToken;
 
-use crate::action::DiskError;
-use crate::action::Snapshots;
+use crate::action::{DiskError, Snapshots};
 use crate::host::join::join_all;
 use crate::host::program::Program;
 use crate::observe::guarded::GuardedSystems;

@@ -13,8 +13,10 @@ use serde::Deserialize;
 use super::CometBft;
 use super::profile::NAME;
 use super::settings::Settings;
-use crate::profile::{FlagError, Flags, HostPort, Include, Start, SystemMember};
-use crate::profile::{Template, Validator, chain, quoted, shipped};
+use crate::profile::{
+    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, chain, quoted,
+    shipped,
+};
 use crate::remediations::ban::evidence::chain::Protocol as _;
 
 pub(super) const HOME: &str = "--cometbft-home";

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::container::Runner;
-use crate::profile::{FlagError, Flags, HostPort, Identity, Include, Start, SystemMember};
-use crate::profile::{Template, quoted, reserve, shipped, url};
+use crate::profile::{
+    FlagError, Flags, HostPort, Identity, Include, Start, SystemMember, Template, quoted, reserve,
+    shipped, url,
+};
 
 pub(crate) const PORT: u16 = 2379;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] =

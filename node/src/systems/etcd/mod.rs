@@ -56,8 +56,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::MemberId;
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

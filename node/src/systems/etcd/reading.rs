@@ -24,8 +24,7 @@ use super::store::Summary;
 use super::trouble::Alarm;
 use super::wal::Unapplied;
 use super::{EtcdAdapter, POSITION, wal};
-use crate::action::DiskError;
-use crate::action::{MemberReader, Preflight};
+use crate::action::{DiskError, MemberReader, Preflight};
 
 /// Returns a trouble as the sentence that older programs show.
 fn sentence(trouble: &Trouble) -> String {

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use crate::profile::{FlagError, Flags, HostPort, Include, Start, SystemMember};
-use crate::profile::{Template, quoted, shipped};
+use crate::profile::{
+    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, quoted, shipped,
+};
 
 pub(crate) const PORT: u16 = 50051;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] =

@@ -7,15 +7,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::Word;
-use quorate_attest::reading::ReadingProblem;
-use quorate_attest::reading::{Reading, Role};
+use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_platform::{blocking, file};
 use quorate_proto::shell;
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
-use crate::action::DiskError;
-use crate::action::MemberReader;
+use crate::action::{DiskError, MemberReader};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
 use crate::observe::own_ids::history_of;

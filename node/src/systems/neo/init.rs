@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use super::validators;
-use crate::profile::{FlagError, Flags, HostPort, Include, Start, SystemMember};
-use crate::profile::{Template, Validator, chain, quoted, shipped};
+use crate::profile::{
+    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, chain, quoted,
+    shipped,
+};
 
 pub(crate) const PORT: u16 = 10332;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml", "view-change.toml");

@@ -9,8 +9,7 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::VERIFY_BLOCKS;
 use super::database::Database;
-use crate::action::DiskError;
-use crate::action::LIMIT;
+use crate::action::{DiskError, LIMIT};
 use crate::host::ProcessConfig;
 use crate::host::launch::Launch;
 use crate::host::launch::yaml::Document;

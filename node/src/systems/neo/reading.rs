@@ -14,9 +14,8 @@ use super::message::Key;
 use super::nodes::{LAG_MAX, Tip};
 use super::traffic::Traffic;
 use super::{NeoAdapter, consensus_log};
-use crate::action::DiskError;
 use crate::action::chain::missed_max;
-use crate::action::{LIMIT, MemberReader};
+use crate::action::{DiskError, LIMIT, MemberReader};
 use crate::host::patience;
 
 pub(super) const NO_BLOCK: &str = "its JSON-RPC gives no newest block";

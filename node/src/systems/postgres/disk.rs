@@ -10,8 +10,7 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 
 use super::wal::{self, WalFiles};
-use crate::action::DiskError;
-use crate::action::MemberReader;
+use crate::action::{DiskError, MemberReader};
 use crate::probe::{Presence, Probe};
 use crate::profile::SETUP_FILE;
 

@@ -7,8 +7,10 @@ use std::path::Path;
 use quorate_attest::shell;
 
 use super::synchronous::SynchronousSet;
-use crate::profile::{Auth, FlagError, Flags, HostPort, Include, Start, SystemMember};
-use crate::profile::{Template, TestRecipe, quoted, shipped};
+use crate::profile::{
+    Auth, FlagError, Flags, HostPort, Include, Start, SystemMember, Template, TestRecipe, quoted,
+    shipped,
+};
 
 pub(crate) const PORT: u16 = 5432;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(

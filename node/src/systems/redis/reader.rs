@@ -24,8 +24,7 @@ use super::info::Info;
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
-use crate::action::DiskError;
-use crate::action::{LIMIT, MemberReader};
+use crate::action::{DiskError, LIMIT, MemberReader};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
 use crate::member::service::Service;
@@ -323,7 +322,9 @@ impl MemberReader for Reader {
         let Err(why) = self.settings().await else { return Vec::new() };
         let fix = match &why {
             DiskError::Failed(why) => why.as_str(),
-            _ => "start redis-server directly, by a command or unit that the agent knows",
+            DiskError::Unsupported(_) | DiskError::InUse(_) | DiskError::Pending => {
+                "start redis-server directly, by a command or unit that the agent knows"
+            }
         };
         let fact = "the agent cannot read Redis's settings, so it guesses a stopped member's role, \
                     and checks neither its disk nor a backup's file names";

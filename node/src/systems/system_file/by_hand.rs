@@ -20,6 +20,7 @@ pub enum StartOccasion {
 /// The steps around one start. Each command is a program with its arguments.
 #[derive(Debug)]
 pub struct StartByHand {
+    /// The command that prepares the start.
     pub before: Option<Vec<String>>,
     /// Further arguments of the start command.
     pub arguments: Vec<String>,

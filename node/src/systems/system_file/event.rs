@@ -27,7 +27,9 @@ pub enum EventHosts {
 /// A fault or a piece of maintenance that is particular to one system.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TestEvent {
+    /// Its name in reports.
     pub name: String,
+    /// The hosts on which it happens.
     pub on: EventHosts,
     /// The programs without which the event is skipped.
     pub needs: Vec<String>,
@@ -35,6 +37,7 @@ pub struct TestEvent {
     pub flags: Vec<String>,
     /// Runs on each host in turn, after `[test] create` and before `init`.
     pub prepare: Option<Script>,
+    /// The commands that cause it.
     pub begin: Script,
     /// The cure that a person applies.
     pub end: Option<Script>,

@@ -27,7 +27,9 @@ pub enum Expected {
 pub struct FileCommand<'a> {
     /// Its setting as messages name it. One outside a table is in backquotes.
     pub name: String,
+    /// Its line in the file.
     pub line: usize,
+    /// What it must do when it is tried.
     pub expected: Expected,
     file: &'a SystemFile,
     script: &'a Script,

@@ -5,8 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::MemberId;
-use quorate_attest::id::{ClusterId, ProposalId};
+use quorate_attest::id::{ClusterId, MemberId, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
@@ -19,8 +18,9 @@ use quorate_world::{CLUSTER, World, note_signer};
 
 use super::*;
 use crate::host::clock::Clock;
-use crate::log::quorum::Sightings;
-use crate::log::quorum::{Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Taken};
+use crate::log::quorum::{
+    Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Sightings, Taken,
+};
 use crate::log::trust::View;
 use crate::reading::Attempt;
 

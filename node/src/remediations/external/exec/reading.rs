@@ -11,8 +11,7 @@ use serde_json::Value;
 
 use super::ExecAdapter;
 use super::document::untargeted;
-use crate::action::DiskError;
-use crate::action::MemberReader;
+use crate::action::{DiskError, MemberReader};
 
 /// The time in which a running member's program answers `read`.
 const READ: Duration = Duration::from_secs(5);
