@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Gate, Version};
-use quorate_attest::id::Domain;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -159,9 +158,6 @@ pub(crate) struct SignArgs {
     /// Leave the note with the coordinators for `charter approve`, instead of printing it
     #[arg(long)]
     share: bool,
-    /// Sign new keys of this party although it has not signed, such as after it has lost its own
-    #[arg(long, value_name = "PARTY")]
-    on_behalf_of: Vec<Domain>,
     #[command(flatten)]
     comparison: Comparison,
 }
@@ -390,7 +386,7 @@ async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     let own = signer.sign(read.statement)?;
     let signed = Signed::new(own.statement, [read.lines, own.lines].concat());
     if let Some((_, old)) = &compared {
-        Review::check_owners_signed(old, &signed, &args.on_behalf_of)?;
+        Review::check_owners_signed(old, &signed)?;
     }
     let (id, epoch) = (signed.statement.id(), signed.statement.epoch);
     env.printer.say(format!("{} signed charter {id} of epoch {epoch}", signer.name()));

@@ -1,7 +1,5 @@
 //! Describes the parties of a charter to its signers, and keeps them from signing away another's vote.
 
-use std::collections::BTreeSet;
-
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Domain;
 use quorate_attest::key::VerifierKey;
@@ -19,7 +17,7 @@ pub fn describe_parties(charter: &Charter) -> Vec<String> {
         return Vec::new();
     }
     let owns = |party: &Domain| {
-        let keys = keys_of(charter, party).into_iter().map(|key| role_and_id(charter, key));
+        let keys = charter.keys_of(party).into_iter().map(|key| role_and_id(charter, key));
         format!("The party {party} has {}.", Vec::from_iter(keys).join(", "))
     };
     let (count, quorum) = (parties.len(), charter.party_quorum());
@@ -49,50 +47,32 @@ pub(super) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
 }
 
 impl Review {
-    /// Refuses an amendment that gives a party another key or authority, unless that party has signed it
-    /// or is `excused`. Anybody can make a request in a party's name, and would then hold that party's
-    /// vote beside their own. Signers call this, because a dishonest drafter or submitter would not.
-    pub fn check_owners_signed(
-        old: &Charter,
-        signed: &Signed<Charter>,
-        excused: &[Domain],
-    ) -> Result<(), Failure> {
-        let text = signed.statement.text();
-        let keys = signed.lines.iter().filter_map(|line| {
+    /// Refuses an amendment that gives a party another key or authority, unless that party has signed it.
+    /// Anybody can make a request in a party's name, and would then hold that party's vote beside their
+    /// own. Coordinators check this too, but only from rules version 5 on.
+    pub fn check_owners_signed(old: &Charter, signed: &Signed<Charter>) -> Result<(), Failure> {
+        let (new, text) = (&signed.statement, signed.statement.text());
+        let signers = Vec::from_iter(signed.lines.iter().filter_map(|line| {
             old.full_operator_of_line(line).filter(|key| line.signs_text(key, &text))
-        });
-        let signers = old.parties_of(keys.map(VerifierKey::name));
-        for party in old.parties().difference(&signers).filter(|party| !excused.contains(party)) {
-            if let Some(added) = additions(old, &signed.statement, party) {
-                return Err(Failure::unverified(format!(
-                    "the amendment lets {added} act for the party {party}, which has not signed it"
-                ))
-                .help(format!(
-                    "have an operator of {party} sign first, and then sign that note. If none can, confirm \
-                     the keys with {party} directly, and use `quorate charter sign --on-behalf-of {party}`"
-                )));
-            }
-        }
-        Ok(())
+        }));
+        let Some(party) = old.unconsented_parties(new, &signers).pop_first() else { return Ok(()) };
+        let added = additions(old, new, &party).unwrap_or_default();
+        Err(Failure::unverified(format!(
+            "the amendment lets {added} act for the party {party}, which has not signed it"
+        ))
+        .help(format!(
+            "have an operator of {party} sign first, and then sign that note. If none can, confirm \
+             the keys with {party} directly, and give that party a new name in this amendment"
+        )))
     }
 }
 
 /// Lists the keys and the authority that `new` adds to `party`, if there are any.
 fn additions(old: &Charter, new: &Charter, party: &Domain) -> Option<String> {
-    let before = BTreeSet::from_iter(keys_of(old, party).into_iter().map(VerifierKey::public));
-    let added = keys_of(new, party).into_iter().filter(|key| !before.contains(key.public()));
-    let mut added = Vec::from_iter(added.map(|key| role_and_id(new, key)));
-    if new.authority_of(party).is_some_and(|pin| Some(pin) != old.authority_of(party)) {
-        added.push("a new TLS authority".to_owned());
-    }
+    let keys = old.keys_gained(new, party).into_iter().map(|key| role_and_id(new, key));
+    let authority = old.gains_authority(new, party).then(|| "a new TLS authority".to_owned());
+    let added = Vec::from_iter(keys.chain(authority));
     (!added.is_empty()).then(|| added.join(", "))
-}
-
-fn keys_of<'a>(charter: &'a Charter, party: &Domain) -> Vec<&'a VerifierKey> {
-    let operators = charter.operator.iter().map(|line| &line.key);
-    let keys = operators.chain(charter.agent.iter().map(|line| &line.key));
-    let keys = keys.chain(&charter.coordinator);
-    keys.filter(|key| charter.party_of(key.name()).as_ref() == Some(party)).collect()
 }
 
 fn role_and_id(charter: &Charter, key: &VerifierKey) -> String {

@@ -118,7 +118,7 @@ impl DraftArgs {
         }
         if !self.keys.is_empty() {
             let signed = signed_by(draft, &self.keys)?;
-            Review::check_owners_signed(&old, &signed, &[])?;
+            Review::check_owners_signed(&old, &signed)?;
             return submit(&signed, &self.submission, None, env).await;
         }
         let playbooks = review::playbooks(&self.submission.playbooks, &draft)?;

@@ -111,7 +111,7 @@ pub(super) async fn advance(
     lines.sort_by(|one, other| one.name.cmp(&other.name));
     lines.dedup_by(|one, other| one.name == other.name);
     let signed = Signed::new(next, lines);
-    Review::check_owners_signed(old, &signed, &[])?;
+    Review::check_owners_signed(old, &signed)?;
     if check_successor(old, &signed).is_err() {
         share(&signed, env).await?;
         return Ok(Progress::Shared(signed));

@@ -237,7 +237,7 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     } else {
         let draft = amend(&args.draft, &standing, &requests, env)?;
         let signed = charter::signed_by(draft.charter, &args.keys)?;
-        Review::check_owners_signed(&standing.charter, &signed, &[])?;
+        Review::check_owners_signed(&standing.charter, &signed)?;
         (signed, draft.warnings)
     };
     // Issue first: a failure after the amendment would leave coordinators that cannot start.

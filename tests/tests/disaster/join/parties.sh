@@ -108,10 +108,9 @@ if grep rights-bot rotated; then false; fi
 says 'warning: operator/robot .votes only. will act for the party org2' \
     quorate charter diff rotated --previous p/first.charter
 # A party's new key needs that party's own signature, before any other party signs it.
-sign() { quorate charter sign "$1" --key "$2/operator/key.pem" --previous p/first.charter "${@:3}"; }
+sign() { quorate charter sign "$1" --key "$2/operator/key.pem" --previous p/first.charter; }
 unasked='robot .votes only. act for the party org2, which has not signed it'
 refused "$unasked" sign rotated org1
-refused "$unasked" sign rotated org1 --on-behalf-of org3
 refused "$unasked" sign rotated bot
 refused "$unasked" quorate key rotate operator/bot --new robot.pem.vkey --file p/first.charter --key org1/operator/key.pem
 refused 'add --previous FILE' quorate charter sign rotated --key org1/operator/key.pem
@@ -120,7 +119,9 @@ sign asked.note org1
 # A signature of org2 on another text does not count.
 { cat rotated; echo; tail -n 1 org2.note; } > replayed.note
 refused "$unasked" sign replayed.note org1
-sign rotated org1 --on-behalf-of org2
+# A party that cannot sign any more goes on under a new name.
+sed -E 's/^operator org2 /operator org2b /; s/^(member .*|rule . party-2) org2$/\1 org2b/; s/authority-org2 /authority-org2b /' rotated > renamed
+sign renamed org1
 refused 'remove party/org4' quorate key revoke operator/org4 --file p/first.charter
 refused 'no such coordinator, party or operator' quorate charter set coordinator.9.party=org1 --file p/first.charter
 says '- operator.bot.rights vote' quorate charter set operator.bot.rights=unset --file p/first.charter
