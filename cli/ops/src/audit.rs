@@ -209,7 +209,7 @@ fn refused(path: &Path, error: &ReplayError) -> Failure {
 
 /// Returns the latest acceptable cosignature time, allowing for coordinators' clocks that are
 /// slightly ahead.
-pub fn latest() -> Result<CosignTime, Failure> {
+pub(crate) fn latest() -> Result<CosignTime, Failure> {
     Ok(clock::now()?.saturating_add(Span::from_secs(10)).to_cosign_time())
 }
 

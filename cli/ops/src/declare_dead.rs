@@ -6,5 +6,5 @@
 mod amendment;
 mod quorum;
 
-pub use self::amendment::changes_only_hosts;
+pub(crate) use self::amendment::changes_only_hosts;
 pub use self::quorum::Quorum;

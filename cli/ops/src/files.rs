@@ -48,7 +48,7 @@ impl From<KeyFileError> for Failure {
 }
 
 /// Generates a secret key.
-pub fn new_secret() -> Result<SecretKey, Failure> {
+pub(crate) fn new_secret() -> Result<SecretKey, Failure> {
     let mut seed = Zeroizing::new([0_u8; 32]);
     random(seed.as_mut())?;
     Ok(SecretKey::from_seed(seed))
@@ -76,7 +76,7 @@ pub fn generate_key(path: &Path, name: KeyName, key_type: KeyType) -> Result<Ver
 ///
 /// # Errors
 /// A file is missing, not private or not a key, or the two do not match.
-pub fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure> {
+pub(crate) fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure> {
     let secret = key_file::load(path)?;
     let vkey = read_vkey(&key_file::vkey_path(path))?;
     if secret.public() != *vkey.public() {

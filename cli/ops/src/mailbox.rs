@@ -77,7 +77,7 @@ impl Mailboxes {
     }
 
     /// Asks the coordinators `ids`.
-    pub async fn among(session: &Session, ids: Vec<u64>) -> Self {
+    pub(crate) async fn among(session: &Session, ids: Vec<u64>) -> Self {
         let inspect = |id| {
             let client = session.client.clone();
             async move { client.inspect_recovery(id).await }

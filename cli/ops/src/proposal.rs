@@ -4,11 +4,11 @@ pub mod ballot;
 mod build;
 pub mod bundle;
 pub mod declare;
-pub mod executors;
+pub(crate) mod executors;
 pub mod former;
 pub(crate) mod last_known;
 pub(crate) mod overrides;
-pub mod place;
+pub(crate) mod place;
 pub mod preflight;
 pub mod restart;
 pub mod stall;
@@ -28,7 +28,8 @@ use quorate_proto::pb::v1::{
 use crate::failure::Failure;
 use crate::session::Session;
 
-pub use build::{Draft, check_time_to_live, open_draft};
+pub(crate) use build::check_time_to_live;
+pub use build::{Draft, open_draft};
 
 /// Reads pages until there are `limit` proposals or no more.
 pub async fn list(

@@ -65,7 +65,7 @@ pub async fn state(
 
 /// Reads the rest of the state of `cluster`, for a caller that shows `status` and the verdicts in
 /// `listed`. For a cluster that needs no plan it makes only two calls, and leaves the other answers out.
-pub async fn shown_state(
+pub(crate) async fn shown_state(
     session: &Session,
     status: &GetStatusResponse,
     cluster: &ClusterStatus,
@@ -84,7 +84,7 @@ pub async fn shown_state(
 }
 
 /// Returns the renderer for the caller of `session`, whose `--context` is `context`.
-pub fn renderer(session: &Session, state: &ClusterState, context: Option<&str>) -> Renderer {
+pub(crate) fn renderer(session: &Session, state: &ClusterState, context: Option<&str>) -> Renderer {
     let mut renderer = Renderer::new(state);
     renderer.context = context.map(str::to_owned);
     renderer.contexts.clone_from(&session.context.contexts);
@@ -94,7 +94,7 @@ pub fn renderer(session: &Session, state: &ClusterState, context: Option<&str>) 
 }
 
 /// Downloads and verifies the log. It changes only with a decision or its outcome.
-pub async fn log(session: &Session, cluster: &ClusterId) -> Result<VerifiedLog, Failure> {
+pub(crate) async fn log(session: &Session, cluster: &ClusterId) -> Result<VerifiedLog, Failure> {
     let invalid = |error: &dyn std::error::Error| Failure::unverified(chain(error));
     let mut verifier = ExportVerifier::new(Root::OwnCharter);
     let mut declared = LeafIndex::MIN;

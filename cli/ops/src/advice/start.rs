@@ -19,7 +19,7 @@ use crate::signing::nonce;
 
 /// The operator's choices.
 #[derive(Debug, Clone, Default)]
-pub struct Choices {
+pub(crate) struct Choices {
     /// The member that starts alone, instead of the best one.
     pub member: Option<MemberId>,
     /// The members that stay out, each as `MEMBER=HOW`.
@@ -28,7 +28,7 @@ pub struct Choices {
 
 /// A start that can be proposed.
 #[derive(Debug, Clone)]
-pub struct ProposedStart {
+pub(crate) struct ProposedStart {
     /// Whether it is a first or a cold start.
     pub kind: StartKind,
     /// The member that starts alone.
@@ -69,7 +69,7 @@ impl ProposedStart {
     ///
     /// # Errors
     /// No member can start, or a member is neither reachable nor named as dead.
-    pub fn of(
+    pub(crate) fn of(
         state: &ClusterState,
         log: &VerifiedLog,
         kind: StartKind,
@@ -110,7 +110,7 @@ impl ProposedStart {
     }
 
     /// Returns whether it gives up no member and no data.
-    pub fn is_lossless(&self) -> bool {
+    pub(crate) fn is_lossless(&self) -> bool {
         self.declare.dead.is_empty() && self.loss == Loss::NONE
     }
 
@@ -120,7 +120,7 @@ impl ProposedStart {
     }
 
     /// Returns the parameters of its proposal.
-    pub fn params(&self) -> Result<Vec<Param>, Failure> {
+    pub(crate) fn params(&self) -> Result<Vec<Param>, Failure> {
         let mut params = self.declare.params()?;
         let own =
             [format!("{START_PARAM} {}", self.kind), format!("{ACCEPT_LOSS_PARAM} {}", self.loss)];

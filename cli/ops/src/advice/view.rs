@@ -165,7 +165,7 @@ pub struct Step {
 
 impl Recovery {
     /// Renders `plan`.
-    pub fn of(state: &ClusterState, plan: &RecoveryPlan, renderer: &Renderer) -> Self {
+    pub(crate) fn of(state: &ClusterState, plan: &RecoveryPlan, renderer: &Renderer) -> Self {
         Self {
             cluster: state.id.to_string(),
             quorum_lost: plan.is_outage,
@@ -233,7 +233,7 @@ impl Action {
 
 impl Step {
     /// Renders `step`.
-    pub fn of(step: &PlannedStep, renderer: &Renderer) -> Self {
+    pub(crate) fn of(step: &PlannedStep, renderer: &Renderer) -> Self {
         let arguments = renderer.arguments(&step.operation);
         Self {
             action: Action::of(&step.operation),

@@ -16,7 +16,7 @@ use crate::files::playbook;
 
 /// The consequence of a [`Risk`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RiskKind {
+pub(crate) enum RiskKind {
     /// A recovery cannot happen.
     Unreachable,
     /// A recovery takes longer than its playbook allows.
@@ -31,7 +31,7 @@ pub enum RiskKind {
 
 /// A property of a charter that prevents or delays a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Risk {
+pub(crate) struct Risk {
     /// The consequence.
     pub kind: RiskKind,
     /// The cause and its effect.
@@ -46,7 +46,7 @@ fn risk(kind: RiskKind, message: String, fix: impl Into<String>) -> Risk {
 
 /// Lists the risks of `charter`, worst first. Shipped playbooks are known by their digests;
 /// `playbooks` adds others.
-pub fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
+pub(crate) fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
     let mut risks: BTreeSet<Risk> = fragile(charter).collect();
     if let Err(error) = quorate_core::check_numbers(charter) {
         let message = format!("the coordinators will refuse this charter: {error}");

@@ -8,7 +8,7 @@ use crate::amendment;
 
 /// Returns whether `new` follows `old` with only other coordinators, and new hosts for `members` of
 /// `cluster`. The lines about every other member and coordinator must stay as they are.
-pub fn changes_only_hosts(
+pub(crate) fn changes_only_hosts(
     old: &Charter,
     new: &Charter,
     cluster: &ClusterId,

@@ -33,7 +33,7 @@ impl Quorum {
     ///
     /// # Errors
     /// They refuse the caller, or only full disks keep them from a quorum.
-    pub async fn ask(session: &Session, is_expected: bool) -> Result<Self, Failure> {
+    pub(crate) async fn ask(session: &Session, is_expected: bool) -> Result<Self, Failure> {
         tokio::select! {
             asked = Box::pin(Self::ask_all(session, is_expected)) => asked,
             Some(lost) = Box::pin(Self::ask_survivors(session)) => Ok(lost),
@@ -109,7 +109,7 @@ impl Quorum {
     }
 
     /// Returns whether too few coordinators answer to elect a leader.
-    pub fn is_minority(&self) -> bool {
+    pub(crate) fn is_minority(&self) -> bool {
         self.answers.iter().all(|status| 2 * self.answers.len() <= status.coordinators as usize)
     }
 }

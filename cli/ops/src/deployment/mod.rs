@@ -63,7 +63,7 @@ impl Addresses {
     }
 
     /// The socket to listen on: the host itself if it is an address, else every interface.
-    pub fn listen(&self, port: u16) -> SocketAddr {
+    pub(crate) fn listen(&self, port: u16) -> SocketAddr {
         self.at(port).listen()
     }
 

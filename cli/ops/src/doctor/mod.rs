@@ -20,10 +20,9 @@ use quorate_attest::charter::Charter;
 use quorate_node::playbook::Playbook;
 
 use self::local::Local;
+pub(crate) use self::report::CHECKS;
 use self::report::Findings;
-pub use self::report::{
-    CHECKS, DoctorVerdict, Finding, Outcome, RecoveryEstimate, Report, Tolerance,
-};
+pub use self::report::{DoctorVerdict, Finding, Outcome, RecoveryEstimate, Report, Tolerance};
 use self::survey::CoordinatorSurvey;
 pub use self::survey::INSPECTION_MAX;
 use crate::failure::Failure;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 
 /// The names of the checks.
-pub const CHECKS: &[&str] = &[
+pub(crate) const CHECKS: &[&str] = &[
     "adapter",
     "agent",
     "alarm",

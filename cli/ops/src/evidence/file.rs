@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::failure::Failure;
 
 /// The format identifier.
-pub const FORMAT: &str = "quorate-evidence/v1";
+pub(crate) const FORMAT: &str = "quorate-evidence/v1";
 /// The largest file that is read.
 pub const FILE_BYTES_MAX: u64 = 64 << 20;
 
@@ -172,7 +172,7 @@ impl File {
     ///
     /// # Errors
     /// The format is unknown, a field is unknown or missing, or the encoding is not canonical.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, Failure> {
+    pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Failure> {
         let refused = |why: String| Failure::unverified(why).with("where", "the whole file");
         let file: Self = serde_json::from_slice(bytes).map_err(|error| {
             refused(format!("it is not an evidence file: {}", redact::parser_message(&error)))
@@ -197,12 +197,12 @@ impl File {
     }
 
     /// Returns the digest that the incident's close names.
-    pub fn digest(bytes: &[u8]) -> Digest {
+    pub(crate) fn digest(bytes: &[u8]) -> Digest {
         Digest::of(bytes)
     }
 
     /// Replaces each proof with the leaf that it proves, for comparison across different heads.
-    pub fn without_heads(&self) -> Self {
+    pub(crate) fn without_heads(&self) -> Self {
         let mut bare = self.clone();
         let strip = |proof: &mut String| {
             let leaf = proof.lines().nth(1).unwrap_or_default().to_owned();

@@ -207,12 +207,12 @@ impl Known {
     }
 
     /// Returns whether the log ever had that origin.
-    pub fn has_origin(&self, origin: &Origin) -> bool {
+    pub(crate) fn has_origin(&self, origin: &Origin) -> bool {
         self.charters.iter().any(|(_, charter)| charter.origin == *origin)
     }
 
     /// Returns the close that names a file.
-    pub fn close_of(&self, file: &Digest) -> Option<&Closed> {
+    pub(crate) fn close_of(&self, file: &Digest) -> Option<&Closed> {
         self.closes.iter().find(|closed| closed.file.as_ref() == Some(file))
     }
 }

@@ -199,7 +199,7 @@ pub(super) fn unconfirmed(cause: String, flags: &str) -> Failure {
     failure.with("flags", flags)
 }
 
-pub fn danger_of(class: Class) -> Danger {
+pub(crate) fn danger_of(class: Class) -> Danger {
     match class {
         Class::Local => Danger::Local,
         Class::Cluster => Danger::Cluster,
@@ -208,7 +208,7 @@ pub fn danger_of(class: Class) -> Danger {
 }
 
 /// Tells the proposer or approver of a declaration what its attestations promise.
-pub fn warn_of_attestations(proposal: &Proposal, console: &dyn Console) {
+pub(crate) fn warn_of_attestations(proposal: &Proposal, console: &dyn Console) {
     let attested = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
     let members: Vec<String> = attested.map(|(member, _)| member.to_string()).collect();
     for host in proposal.attested_hosts() {

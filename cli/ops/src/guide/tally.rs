@@ -29,7 +29,7 @@ pub fn operators_needed(proposal: &Proposal) -> usize {
 }
 
 /// Lists the key names of the operators who have not voted.
-pub fn missing_operators(proposal: &Proposal) -> Vec<&str> {
+pub(crate) fn missing_operators(proposal: &Proposal) -> Vec<&str> {
     let missing = proposal.tally.iter().flat_map(|tally| &tally.missing);
     missing.filter(|it| it.role() == ValidatorRole::Operator).map(|it| it.name.as_str()).collect()
 }

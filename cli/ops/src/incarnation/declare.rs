@@ -140,7 +140,7 @@ fn build(
             request.params.push(param.clone());
         }
     }
-    Bundle::with_readings(request, plan.charter(), kept.known.clone())
+    Bundle::new(request, plan.charter(), kept.known.clone())
 }
 
 /// Frees every slot in the forecast by an abandon, which grants less than an executor's report would.

@@ -26,7 +26,7 @@ const LAG_MAX_MS: u64 = 3_600_000;
 ///
 /// Only their contents tell those of an earlier recovery apart: a copy changes a file's time.
 #[derive(Debug, Default)]
-pub struct Exchange {
+pub(crate) struct Exchange {
     /// The collections, without those of a replaced incarnation.
     pub collections: Vec<PathBuf>,
     /// The plan, unless a collection shows that its incarnation has run.
@@ -38,13 +38,13 @@ pub struct Exchange {
 
 impl Exchange {
     /// The name of the plan's file.
-    pub const PLAN: &'static str = "recovery.plan";
+    pub(crate) const PLAN: &'static str = "recovery.plan";
 
     /// Reads the plan in `directory`, if there is one.
     ///
     /// # Errors
     /// It is damaged, as it is while it is being copied.
-    pub fn read_plan(directory: &Path) -> Result<Option<IncarnationPlan>, Failure> {
+    pub(crate) fn read_plan(directory: &Path) -> Result<Option<IncarnationPlan>, Failure> {
         let path = directory.join(Self::PLAN);
         let read = path.exists().then(|| IncarnationPlan::read(&path)).transpose();
         read.map_err(|it| it.help("copy it again, or move it away if it is of an earlier recovery"))
@@ -54,7 +54,7 @@ impl Exchange {
     ///
     /// # Errors
     /// The plan is damaged.
-    pub fn read(directory: &Path) -> Result<Self, Failure> {
+    pub(crate) fn read(directory: &Path) -> Result<Self, Failure> {
         let plan = Self::read_plan(directory)?;
         // A directory that cannot be listed must not hold up a declaration, which needs no file.
         let entries = fs::read_dir(Path::new(".").join(directory)).into_iter().flatten().flatten();
@@ -113,7 +113,7 @@ impl Exchange {
     ///
     /// # Errors
     /// One is damaged, as it is while it is being copied.
-    pub fn check_copies(&self) -> Result<(), Failure> {
+    pub(crate) fn check_copies(&self) -> Result<(), Failure> {
         let mut needed = self.collections.iter().filter(|_| self.plan.is_none());
         needed.try_for_each(|path| Log::read(path).map(drop))
     }
@@ -122,7 +122,7 @@ impl Exchange {
     ///
     /// # Errors
     /// Their contents leave that open, so that an operator must say which ones count.
-    pub fn check_belonging(&self) -> Result<(), Failure> {
+    pub(crate) fn check_belonging(&self) -> Result<(), Failure> {
         self.doubt.clone().map_or(Ok(()), Err)
     }
 
@@ -130,7 +130,7 @@ impl Exchange {
     ///
     /// # Errors
     /// A file cannot be renamed.
-    pub fn retire_outdated(&mut self) -> Result<(), Failure> {
+    pub(crate) fn retire_outdated(&mut self) -> Result<(), Failure> {
         self.outdated.drain(..).try_for_each(|path| retire(&path))
     }
 
@@ -138,7 +138,7 @@ impl Exchange {
     ///
     /// # Errors
     /// A file cannot be renamed.
-    pub fn retire(mut self, directory: &Path) -> Result<(), Failure> {
+    pub(crate) fn retire(mut self, directory: &Path) -> Result<(), Failure> {
         self.retire_outdated()?;
         // The plan is last: collections without one ask for a new recovery.
         self.collections.iter().try_for_each(|path| retire(path))?;
@@ -194,7 +194,7 @@ fn retire(path: &Path) -> Result<(), Failure> {
 
 /// A coordinator's host, which is only read.
 #[derive(Debug)]
-pub struct SurvivingHost {
+pub(crate) struct SurvivingHost {
     config: Config,
 }
 
@@ -203,7 +203,7 @@ impl SurvivingHost {
     ///
     /// # Errors
     /// The file is missing or invalid.
-    pub fn open(config: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(config: &Path) -> Result<Self, Failure> {
         Config::load(config).map(|config| Self { config }).map_err(|why| {
             Failure::local(LocalReason::ConfigInvalid, chain(&why))
                 .help("name the surviving coordinator's configuration with `--config FILE`")
@@ -211,17 +211,17 @@ impl SurvivingHost {
     }
 
     /// Returns the coordinator's id.
-    pub fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u64 {
         self.config.id
     }
 
     /// Returns whether the host is suspended.
-    pub fn is_suspended(&self) -> bool {
+    pub(crate) fn is_suspended(&self) -> bool {
         super::host::is_suspended(&self.config.data_dir)
     }
 
     /// Returns whether `plan` is signed, and names the host's present suspension.
-    pub fn can_apply(&self, plan: &IncarnationPlan) -> bool {
+    pub(crate) fn can_apply(&self, plan: &IncarnationPlan) -> bool {
         let record = HostFile::new(&self.config.data_dir).read().ok().flatten();
         let record = record.filter(|it| matches!(it.state, HostState::Suspended));
         plan.missing_signatures() == 0
@@ -229,7 +229,7 @@ impl SurvivingHost {
     }
 
     /// Returns whether `plan` is the newest that was applied here.
-    pub fn has_applied(&self, plan: &IncarnationPlan) -> bool {
+    pub(crate) fn has_applied(&self, plan: &IncarnationPlan) -> bool {
         let committed = recovered::incarnation(&self.config).ok().flatten();
         committed.is_some_and(|signed| signed.statement == *plan.incarnation())
     }
@@ -238,7 +238,7 @@ impl SurvivingHost {
     ///
     /// # Errors
     /// The configuration names no client address, or its TLS files lack their usual names.
-    pub fn session(&self, timeout: Duration) -> Result<Session, Failure> {
+    pub(crate) fn session(&self, timeout: Duration) -> Result<Session, Failure> {
         let mut options = Options::new(timeout);
         let clients = self.config.clients.iter();
         options.endpoints = clients.map(|(id, address)| format!("{id}={address}")).collect();

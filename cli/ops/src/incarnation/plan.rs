@@ -186,7 +186,7 @@ fn next_origin(history: &History, reason: &Sentence) -> Result<Origin, Failure> 
 ///
 /// # Errors
 /// The file `log` does not hold the log that the plan keeps.
-pub fn history(plan: &IncarnationPlan, log: &Path) -> Result<History, Failure> {
+pub(crate) fn history(plan: &IncarnationPlan, log: &Path) -> Result<History, Failure> {
     let mut history = Log::read(log)?.export.history;
     for leaf in new_leaves(plan) {
         let appended = history.append(&leaf, Signatures::Trust);

@@ -261,7 +261,7 @@ impl IncarnationPlan {
     }
 
     /// Checks that `signer` is an operator of the charter.
-    pub fn check_signer(&self, signer: &Signer) -> Result<(), Failure> {
+    pub(crate) fn check_signer(&self, signer: &Signer) -> Result<(), Failure> {
         if self.previous.only_votes(signer.name()) {
             let message = format!("{} may only vote, and signs no recovery", signer.name());
             return Err(Failure::usage(message).help("sign with an operator's key: --key FILE"));
@@ -360,7 +360,7 @@ impl IncarnationPlan {
 
     /// Returns the seconds that a survivor would save if the hosts were attested to stay off. A dead
     /// member on a host that stays on rules that out.
-    pub fn avoidable_seconds(&self) -> Option<u64> {
+    pub(crate) fn avoidable_seconds(&self) -> Option<u64> {
         let saved = self.declarations.iter().filter_map(|bundle| {
             let (charter, proposal) = (self.charter(), bundle.proposal());
             let are_off = Declaration::hows(proposal).all(|(of, _)| bundle.attests_off(&of));
@@ -388,7 +388,7 @@ impl IncarnationPlan {
     }
 
     /// Returns the operator who opens the plan's proposals, if it has any.
-    pub fn proposer(&self) -> Option<&KeyName> {
+    pub(crate) fn proposer(&self) -> Option<&KeyName> {
         let mut ballots = self.declarations.iter().map(Bundle::ballot).chain(&self.abandons);
         ballots.next().map(|it| &it.proposal().proposer)
     }

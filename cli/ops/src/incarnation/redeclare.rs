@@ -11,6 +11,7 @@ use super::plan_file::IncarnationPlan;
 use super::survivors::{self, Fate};
 use crate::failure::Failure;
 use crate::proposal::bundle::{self, Bundle, Request};
+use crate::proposal::last_known::LastKnown;
 use crate::signing;
 
 const UNTRIED: &str = "the declarations were made without the kept log, and have no overrides; after \
@@ -50,7 +51,7 @@ pub(super) fn declare(
             request.params.extend(hosts.filter(|it| !choices.params.contains(it)));
         }
         request.is_left_behind = is_second_choice(plan, &request.cluster, &request.survivor);
-        Bundle::new(request, charter, &[])
+        Bundle::new(request, charter, LastKnown::default())
     };
     plan.declarations = survivors.into_iter().map(build).collect::<Result<_, _>>()?;
     plan.report.obstacles.clear();

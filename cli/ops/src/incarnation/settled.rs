@@ -222,7 +222,7 @@ impl IncarnationPlan {
 
     /// Returns a warning for each declaration that `guard` has approved and that may be lost with no
     /// agent to tell.
-    pub fn doubtful_declarations(&self, guard: &Guard) -> Result<Vec<String>, Failure> {
+    pub(crate) fn doubtful_declarations(&self, guard: &Guard) -> Result<Vec<String>, Failure> {
         let (statement, report) = (self.incarnation(), self.report());
         if report.settlement.as_ref().is_some_and(|listing| listing.unknown.is_empty()) {
             return Ok(Vec::new());

@@ -20,7 +20,7 @@ use crate::session::Session;
 ///
 /// # Errors
 /// The caller is not the plan's proposer, or the coordinators refuse.
-pub async fn end_actions(
+pub(crate) async fn end_actions(
     plan: &IncarnationPlan,
     session: &Session,
 ) -> Result<BTreeMap<String, String>, Failure> {
@@ -69,7 +69,7 @@ pub async fn end_actions(
 ///
 /// # Errors
 /// A host that the operators attested to be off has returned, or as [`Bundle::submit`].
-pub async fn open_declaration(
+pub(crate) async fn open_declaration(
     plan: &IncarnationPlan,
     bundle: &Bundle,
     session: &Session,

@@ -43,7 +43,7 @@ pub struct Standing {
 impl Standing {
     /// Records that `members` are declared dead beside a survivor that runs. Their former hosts then
     /// count as stopped.
-    pub fn note_dead(&mut self, cluster: &ClusterId, members: &[&String]) {
+    pub(crate) fn note_dead(&mut self, cluster: &ClusterId, members: &[&String]) {
         self.dead.extend(members.iter().map(|member| format!("{cluster}/{member}")));
     }
 
@@ -65,7 +65,7 @@ impl Standing {
 
     /// Returns whether `request` asks for a new host of `member` and for nothing else, with keys that
     /// no charter has listed.
-    pub fn can_replace(&self, cluster: &ClusterId, member: &str, request: &Request) -> bool {
+    pub(crate) fn can_replace(&self, cluster: &ClusterId, member: &str, request: &Request) -> bool {
         let is_for_member = request.agent().is_some_and(|role| {
             role.member.member.as_str() == member
                 && role.member.cluster_in(&self.charter).is_ok_and(|it| it == *cluster)
@@ -77,7 +77,7 @@ impl Standing {
 
     /// Returns what a new host replaces: its member's agent and, if it brings a coordinator, the one
     /// on the member's old host.
-    pub fn replaced_by(&self, cluster: &ClusterId, request: &Request) -> Vec<Removal> {
+    pub(crate) fn replaced_by(&self, cluster: &ClusterId, request: &Request) -> Vec<Removal> {
         let member = request.agent().map(|role| &role.member.member);
         let mut removals = Vec::new();
         for line in self.charter.agents(cluster).filter(|line| Some(&line.member) == member) {
@@ -92,7 +92,7 @@ impl Standing {
 
 impl Request {
     /// Returns whether `charter` lists all of its keys.
-    pub fn is_listed_in(&self, charter: &Charter) -> bool {
+    pub(crate) fn is_listed_in(&self, charter: &Charter) -> bool {
         self.keys().all(|(role, keys)| listed(charter, role, keys.signing.public()).is_some())
     }
 }

@@ -191,7 +191,7 @@ impl Grant {
     }
 
     /// Returns whether its charter lists the keys of `request`, unlike a grant for an earlier host.
-    pub fn answers(&self, request: &Request) -> bool {
+    pub(crate) fn answers(&self, request: &Request) -> bool {
         Signed::<Charter>::parse(self.charter.as_bytes())
             .is_ok_and(|signed| request.is_listed_in(&signed.statement))
     }

@@ -36,7 +36,7 @@ pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
 pub use line::{NamedHost, RequestLine};
 pub use offer::Offer;
-pub use offer::accept;
+pub(crate) use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};
 pub use signed_grant::may_grant;

@@ -47,7 +47,7 @@ pub struct Offer<'a> {
 /// # Errors
 /// The grant is for other keys or is damaged, or a key has had a store before. A grant of a deployment
 /// with parties needs its owner's consent, so it is only saved for `quorate join accept`.
-pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
+pub(crate) fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
     let offer = Offer::new(directory, grant, None, false)?;
     if offer.is_complete() || !offer.needs_consent {
         return offer.accept();

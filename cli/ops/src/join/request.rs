@@ -166,7 +166,7 @@ impl Request {
     }
 
     /// Returns the party that it names.
-    pub fn party(&self) -> Option<&Domain> {
+    pub(crate) fn party(&self) -> Option<&Domain> {
         self.party.as_ref().map(|role| &role.name)
     }
 

@@ -118,7 +118,7 @@ pub fn open_draft(
 
 /// Refuses a ban without a time to live, an unreadable one, or one on a kind that does not expire.
 /// Coordinators and agents would refuse them too.
-pub fn check_time_to_live(proposal: &Proposal) -> Result<(), Failure> {
+pub(crate) fn check_time_to_live(proposal: &Proposal) -> Result<(), Failure> {
     let kind = proposal.kind;
     if !proposal.lacks_ttl() {
         return Ok(());

@@ -12,7 +12,6 @@ use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
-use quorate_attest::position::Position;
 use quorate_attest::preflight::{
     ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_CHECK, EXTENT_PARAM, Extent, Loss, MemberPosition,
 };
@@ -44,7 +43,7 @@ use crate::session::Session;
 use crate::signing::Signer;
 
 /// The default time in which a bundle must be opened: operators may be hours apart.
-pub const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
+pub(crate) const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
 /// The evidence for each dead member. The incarnation attests the same of its host.
 const POWERED_OFF: &str = "powered-off";
 /// The evidence for a dead member whose host stays on.
@@ -198,7 +197,7 @@ impl Review {
 }
 
 /// Returns whether a bundle can recover `cluster`. Other systems need parameters for a new host.
-pub fn is_supported(charter: &Charter, cluster: &ClusterId) -> bool {
+pub(crate) fn is_supported(charter: &Charter, cluster: &ClusterId) -> bool {
     charter.cluster(cluster).is_some_and(|line| restarts_survivor(line.adapter.as_str()))
         && charter.fails_closed(cluster)
 }
@@ -216,7 +215,7 @@ fn restarts_survivor(adapter: &str) -> bool {
 ///
 /// `kept` and `lost` are coordinator ids. A member on any other host may be running, and one that is
 /// `tombstoned` counts as neither left nor lost.
-pub fn sole_survivor(
+pub(crate) fn sole_survivor(
     charter: &Charter,
     cluster: &ClusterId,
     (kept, lost): (&[u64], &[u64]),
@@ -235,21 +234,11 @@ pub fn sole_survivor(
 }
 
 impl Bundle {
-    /// Builds the declaration under `charter`. Of `positions`, each agent's newest genuine one counts.
+    /// Builds the declaration under `charter`. Of `known`, each agent's newest genuine note counts.
     ///
     /// # Errors
     /// The declaration is invalid, or the known loss exceeds the accepted one.
-    pub fn new(
-        request: Request,
-        charter: &Charter,
-        positions: &[Signed<Position>],
-    ) -> Result<Self, Failure> {
-        let known = LastKnown { positions: positions.to_vec(), ..LastKnown::default() };
-        Self::with_readings(request, charter, known)
-    }
-
-    /// Like [`Self::new`], with readings too.
-    pub(crate) fn with_readings(
+    pub(crate) fn new(
         request: Request,
         charter: &Charter,
         mut known: LastKnown,
@@ -340,7 +329,7 @@ impl Bundle {
     }
 
     /// Returns the proposal with its approvals.
-    pub fn ballot(&self) -> &Ballot {
+    pub(crate) fn ballot(&self) -> &Ballot {
         &self.ballot
     }
 
@@ -451,14 +440,14 @@ impl Bundle {
     }
 
     /// Returns the number of approvals.
-    pub fn approvals(&self) -> usize {
+    pub(crate) fn approvals(&self) -> usize {
         self.ballot.approvals()
     }
 
     /// Adds the approvals of another copy. A bundle that was just built yields to an earlier one
     /// that asks the same, overrides no less and is still valid, so that repeating a command loses
     /// no approval.
-    pub fn merge(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         if self.proposal() == other.proposal() {
             self.ballot.merge(&other.ballot);
             self.overrides.merge(&other.overrides);

@@ -26,13 +26,13 @@ pub struct DeclareOptions {
 
 impl DeclareOptions {
     /// Returns whether `=stop` or `=proof` needs the agents' current facts.
-    pub fn needs_facts(&self) -> bool {
+    pub(crate) fn needs_facts(&self) -> bool {
         let typed = self.dead.iter().chain(&self.fenced);
         typed.filter_map(|word| word.split_once('=')).any(|(_, how)| key_of(how).is_some())
     }
 
     /// Replaces `=stop` and `=proof` with the digests that the agents currently sign.
-    pub fn looked_up(&self, facts: &[Fact]) -> Result<Self, Failure> {
+    pub(crate) fn looked_up(&self, facts: &[Fact]) -> Result<Self, Failure> {
         let fill = |typed: &[String]| {
             typed.iter().map(|word| filled(word, facts)).collect::<Result<Vec<_>, _>>()
         };
@@ -61,7 +61,7 @@ impl DeclareOptions {
 }
 
 /// Adds the adapter's default `method` to a declaration that has none.
-pub fn add_default_method(draft: &mut Draft, charter: &Charter) {
+pub(crate) fn add_default_method(draft: &mut Draft, charter: &Charter) {
     let line = charter.cluster(&draft.cluster);
     let Some(system) = line.and_then(|line| systems::declaration(line.adapter.as_str())) else {
         return;

@@ -16,7 +16,7 @@ use crate::proposal::Draft;
 use crate::session::Session;
 
 /// Fills in running agents if the operator named no executor, and warns of silent executors.
-pub async fn choose(
+pub(crate) async fn choose(
     mut draft: Draft,
     session: &Session,
     charter: &Charter,

@@ -10,7 +10,7 @@ use crate::proposal::Draft;
 
 /// Lists what an approval of `proposal` attests to be off: members, each with its former hosts, and
 /// the former hosts of the other members.
-pub fn attested(proposal: &Proposal) -> Vec<String> {
+pub(crate) fn attested(proposal: &Proposal) -> Vec<String> {
     let members = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
     let members: Vec<String> = members.map(|(member, _)| member.to_string()).collect();
     let is_covered =
@@ -48,7 +48,7 @@ pub(crate) fn with_hosts_staying_off(proposal: &Proposal, charter: &Charter) -> 
 
 /// Names in `draft` the hosts that `refusal` misses, as far as it attests that their members are off.
 /// Returns whether it added any.
-pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
+pub(crate) fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
     let of = |key| refusal.metadata.get(key).map_or("", String::as_str);
     if of("rule") != "former-hosts" {
         return false;

@@ -17,11 +17,11 @@ const PATIENCE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(250);
 
 /// The parameters that name a seat.
-pub const SEAT_KEYS: [&str; 3] = ["member", "host", "directory"];
+pub(crate) const SEAT_KEYS: [&str; 3] = ["member", "host", "directory"];
 
 /// Adds the seat's missing parameters to a declaration with method `reseat`. The seat is the first
 /// `dead` member whose agent runs. `params` and `dead` are `KEY=VALUE` pairs.
-pub async fn add_seat(
+pub(crate) async fn add_seat(
     session: &Session,
     cluster: Option<&ClusterId>,
     dead: &[String],
@@ -73,7 +73,7 @@ pub async fn add_seat(
 
 /// Waits for the host and the directory that the member's agent reports. The agent checks both again
 /// before it acts, so a wrong answer here cannot start the member elsewhere.
-pub async fn reported(
+pub(crate) async fn reported(
     session: &Session,
     cluster: Option<&ClusterId>,
     member: &str,
@@ -112,6 +112,6 @@ pub async fn reported(
 }
 
 /// Returns the value of `key` among `KEY=VALUE` pairs.
-pub fn typed<'a>(params: &'a [String], key: &str) -> Option<&'a str> {
+pub(crate) fn typed<'a>(params: &'a [String], key: &str) -> Option<&'a str> {
     params.iter().find_map(|param| param.strip_prefix(key)?.strip_prefix('='))
 }

@@ -24,7 +24,7 @@ use crate::names::last;
 use crate::session::Session;
 
 /// The interval between two requests for the results.
-pub const LOOK: Duration = Duration::from_millis(150);
+pub(crate) const LOOK: Duration = Duration::from_millis(150);
 /// The time to wait for an agent that is not live, which may be starting or reconnecting.
 const SILENT_MAX: Duration = Duration::from_secs(3);
 /// The time to wait for a live agent: its adapter's limit of 120 s, and some more.
@@ -36,7 +36,7 @@ pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which membe
 
 /// Returns whether the executors refuse `proposal` if it loses more data than its text accepts. Without
 /// a binding preflight they do so before they start.
-pub fn limits_loss(charter: &Charter, proposal: &Proposal) -> bool {
+pub(crate) fn limits_loss(charter: &Charter, proposal: &Proposal) -> bool {
     preflight::is_required(charter, proposal)
         || matches!(proposal.kind, Kind::Failover | Kind::RepairData)
 }
@@ -57,7 +57,7 @@ impl DryRun {
 
     /// Asks the executors through the coordinators, and waits for those that are live. `notify`
     /// receives a message if the wait is long.
-    pub async fn ask(
+    pub(crate) async fn ask(
         session: &Session,
         charter: &Charter,
         proposal: &Proposal,
@@ -108,14 +108,14 @@ impl DryRun {
     }
 
     /// Returns the sum of the executors' estimates of their work, which may run in series.
-    pub fn estimate(&self) -> quorate_attest::log_time::Span {
+    pub(crate) fn estimate(&self) -> quorate_attest::log_time::Span {
         let estimates = self.results.iter().filter_map(|signed| signed.statement.estimate);
         let sum = estimates.fold(0, |sum: u64, estimate| sum.saturating_add(estimate.get()));
         quorate_attest::log_time::Span::from_millis(sum)
     }
 
     /// Returns the loss that the executors found; none if none of them discards data.
-    pub fn loss(&self) -> Option<Loss> {
+    pub(crate) fn loss(&self) -> Option<Loss> {
         self.results.iter().filter_map(|signed| signed.statement.loss).reduce(Loss::or)
     }
 
@@ -125,7 +125,7 @@ impl DryRun {
     }
 
     /// Returns the results, evaluated against the loss that `proposal` accepts.
-    pub fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
+    pub(crate) fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
         let is_limited = limits_loss(charter, proposal);
         let accepted = if is_limited { AcceptedLoss::of(proposal) } else { AcceptedLoss::Any };
         self.results.iter().map(|signed| pb::Preflight::evaluated(signed, accepted)).collect()
@@ -170,7 +170,7 @@ impl DryRun {
     }
 
     /// Refuses a proposal that would pass but for its loss.
-    pub fn check_loss(&self, proposal: &Proposal) -> Result<(), Failure> {
+    pub(crate) fn check_loss(&self, proposal: &Proposal) -> Result<(), Failure> {
         let accepted = AcceptedLoss::of(proposal);
         for Signed { statement, .. } in &self.results {
             if statement.extent() == Some(Extent::Unrelated) && accepted != AcceptedLoss::Any {

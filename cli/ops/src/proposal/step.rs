@@ -36,7 +36,7 @@ pub async fn apply(
 }
 
 /// As [`apply`], for a playbook that the charter is known to pin.
-pub async fn apply_pinned(
+pub(crate) async fn apply_pinned(
     draft: Draft,
     playbook: &Playbook,
     step: Option<&str>,

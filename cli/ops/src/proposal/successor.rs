@@ -78,7 +78,7 @@ pub async fn newest(
 
 /// Returns the id that `voter` votes on when naming `proposal`: its successor, if the voter signed the
 /// override. Other voters have not agreed to the override, and must name the successor themselves.
-pub async fn to_vote_on(
+pub(crate) async fn to_vote_on(
     session: &Session,
     mut proposal: String,
     voter: &VerifierKey,

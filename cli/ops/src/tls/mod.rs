@@ -30,7 +30,7 @@ use crate::failure::{Failure, LocalReason, chain};
 /// The certificate chain of an identity directory, its own certificate first.
 pub const CERTIFICATE: &str = "tls.pem";
 /// The private key of an identity directory.
-pub const KEY: &str = "tls.key";
+pub(crate) const KEY: &str = "tls.key";
 /// The trusted authorities of an identity directory, or the certificate of an authority directory.
 pub const AUTHORITIES: &str = "ca.pem";
 /// The open request of an identity directory.
