@@ -1,6 +1,6 @@
 //! The next step of `quorate declare-dead`, derived from the deployment's state alone.
 //!
-//! [`Quorum::ask`] tells whether the coordinators can decide. If so, the planner's agenda
+//! [`Quorum`] tells whether the coordinators can decide. If so, the planner's agenda
 //! has the next acts; otherwise [`crate::incarnation`] comes first.
 
 mod amendment;

@@ -50,16 +50,24 @@ pub struct Survivor {
 /// A member's health, as its own agent reports it.
 #[derive(Debug, Serialize)]
 pub struct Condition {
+    /// The member's cluster.
     pub cluster: String,
+    /// Its name.
     pub member: String,
+    /// The condition, such as `crashed`.
     pub condition: &'static str,
+    /// The time at which the condition began.
     pub since: Timestamp,
+    /// The word for its cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cause: Option<String>,
+    /// The cause in a sentence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
+    /// What to do about the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cure: Option<String>,
+    /// The command that does so.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }

@@ -21,7 +21,7 @@ pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
 pub use parties::describe_parties;
 pub use review::{Change, Review};
-pub(crate) use risk::{Risk, RiskKind, risks};
+pub(crate) use risk::{RiskKind, risks};
 pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
 pub use settings::{Setting, set, settings};
 pub(crate) use watched::ungated_former_hosts;

@@ -20,7 +20,6 @@ use quorate_attest::charter::Charter;
 use quorate_node::playbook::Playbook;
 
 use self::local::Local;
-pub(crate) use self::report::CHECKS;
 use self::report::Findings;
 pub use self::report::{DoctorVerdict, Finding, Outcome, RecoveryEstimate, Report, Tolerance};
 use self::survey::CoordinatorSurvey;

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 
 /// The names of the checks.
-pub(crate) const CHECKS: &[&str] = &[
+const CHECKS: &[&str] = &[
     "adapter",
     "agent",
     "alarm",
@@ -90,7 +90,7 @@ pub enum Outcome {
 /// The result of one check of one subject.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// One of [`CHECKS`], or a name that a newer daemon reports.
+    /// One of `CHECKS`, or a name that a newer daemon reports.
     pub check: String,
     /// The object of the check, such as `coordinator/1`, `agent/n2` or a cluster.
     pub subject: String,

@@ -34,6 +34,7 @@ pub enum Danger {
 /// A confirmation prompt.
 #[derive(Debug, Clone)]
 pub struct Question {
+    /// The kind of confirmation that it needs.
     pub danger: Danger,
     /// The guarded cluster, or else the network, whose name confirms an irreversible act.
     pub cluster: String,

@@ -20,6 +20,7 @@ use crate::signing::{Signer, guard};
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Failure>> + 'a>>;
 
 /// A result, for people and for scripts.
+#[allow(missing_docs, reason = "each variant is named after its value")]
 pub enum Output<'a> {
     Opened(&'a pb::OpenProposalResponse),
     Voted(&'a pb::SubmitVoteResponse),
@@ -33,6 +34,7 @@ pub enum Output<'a> {
 }
 
 /// Context that only a person needs.
+#[allow(missing_docs, reason = "the names describe the variants and fields")]
 pub enum Aside<'a> {
     Preflight(&'a pb::Preflight),
     Cost(&'a Cost),

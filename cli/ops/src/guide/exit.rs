@@ -12,6 +12,7 @@ pub type CommandResult = Result<Exit, Failure>;
 /// A command's exit code. The numbers are part of the interface and never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Exit {
+    /// Success.
     Ok,
     /// A failure that no other code covers.
     Error,
@@ -27,6 +28,7 @@ pub enum Exit {
     NotConfirmed,
     /// A precondition failed: a rule, the slot, an expectation or a closed proposal.
     Precondition,
+    /// This identity is not authorised.
     NotAuthorised,
     /// `--wait` timed out; the operation continues.
     WaitTimedOut,
@@ -62,6 +64,7 @@ impl Exit {
         Exit::Terminated,
     ];
 
+    /// Returns the number.
     pub const fn code(self) -> u8 {
         match self {
             Exit::Ok => 0,

@@ -24,20 +24,31 @@ use crate::signing::sentence;
 /// A proposal as it is requested, before the agents' reports complete it.
 #[derive(Debug)]
 pub struct Intent {
+    /// The kind of action.
     pub kind: Kind,
     /// The target, or `None` for the whole cluster.
     pub target: Option<String>,
+    /// The cluster, unless the session's will do.
     pub cluster: Option<ClusterId>,
+    /// The proposer's reason.
     pub reason: String,
+    /// The incident that it belongs to.
     pub incident: Option<IncidentId>,
     /// The parameters, each as `KEY=VALUE`.
     pub params: Vec<String>,
+    /// The members of a declaration.
     pub declare: DeclareOptions,
+    /// The options of a rejoin.
     pub rejoin: Rejoin,
+    /// The playbook's step that it follows.
     pub rung: Rung,
+    /// The agents that act, unless the usual ones do.
     pub executors: Vec<String>,
+    /// The evidence that it names.
     pub evidence: Vec<String>,
+    /// The time for which it stays open.
     pub expires: Option<Duration>,
+    /// The most data that it may lose.
     pub accept_loss: Option<AcceptedLoss>,
     /// Whether the proposer also votes for it.
     pub approve: bool,
@@ -46,7 +57,9 @@ pub struct Intent {
 /// The place of a member that comes back, unless its agent is to report it.
 #[derive(Debug, Default)]
 pub struct Rejoin {
+    /// The member's host, unless its agent reports it.
     pub host: Option<String>,
+    /// Its data directory, likewise.
     pub directory: Option<String>,
     /// Whether the member joins with a new copy of the data. Otherwise only its gate opens.
     pub join: bool,
@@ -55,8 +68,11 @@ pub struct Rejoin {
 /// The step of a playbook, which is either in a file or already read.
 #[derive(Debug, Default)]
 pub struct Rung {
+    /// The playbook's file.
     pub playbook: Option<PathBuf>,
+    /// A playbook that is already read.
     pub pinned: Option<Playbook>,
+    /// The step's name.
     pub step: Option<String>,
 }
 

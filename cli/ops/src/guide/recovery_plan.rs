@@ -26,6 +26,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 /// The options of an operator who signs a plan.
 pub struct Signing<'a> {
+    /// The key, unless it is the identity's.
     pub key: Option<&'a Path>,
     /// The aborts of a plan that this key has signed before.
     pub abort: &'a [PathBuf],

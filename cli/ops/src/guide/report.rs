@@ -14,11 +14,13 @@ use crate::advice::start::{Part, ProposedStart};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Place {
+    /// An operator's machine.
     Operator,
     /// A surviving coordinator's host.
     Survivor,
     /// A member's present or former host.
     Host,
+    /// A host that is joining.
     NewHost,
 }
 
@@ -28,15 +30,20 @@ pub type Placeholders = &'static [&'static str];
 /// One command, and where to run it.
 #[derive(Debug, Serialize)]
 pub struct Next {
+    /// The machine on which to run it.
     pub on: Place,
     /// The operator or the member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Its purpose.
     pub why: String,
     /// The files that must be in the command's directory.
     pub copy: Vec<String>,
+    /// The words that the person must replace.
     pub placeholders: Placeholders,
+    /// The command, quoted for a shell.
     pub command: String,
+    /// The same command as separate words.
     pub arguments: Vec<String>,
     /// The flags that a script appends in place of the prompts.
     pub answers: Vec<String>,
@@ -119,12 +126,16 @@ impl Next {
 /// The state of the recovery, and the steps that others take next.
 #[derive(Serialize)]
 pub struct Report {
+    /// The cluster, if it is known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<String>,
+    /// The word for the stage that is reached.
     pub stage: &'static str,
+    /// The situation, for a person.
     pub summary: String,
     /// Whether this run goes on by itself once those steps are done.
     pub waits: bool,
+    /// The steps that follow.
     pub next: Vec<Next>,
 }
 
@@ -132,21 +143,29 @@ pub struct Report {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StartView {
+    /// The cluster.
     pub cluster: String,
     /// `first`, `cold` or `none`.
     pub due: &'static str,
+    /// The situation in one sentence.
     pub summary: String,
+    /// The member that starts alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
+    /// Each member's part in the start.
     pub members: Vec<Part>,
+    /// The loss that the proposal accepts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accept_loss: Option<String>,
+    /// The extent of that loss.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub loss_extent: Option<String>,
+    /// The proposal's id, once it is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proposal: Option<String>,
     /// The commands of the operators who may still approve, if more approvals are needed.
     pub votes: Vec<String>,
+    /// The steps that follow.
     pub next: Vec<Step>,
 }
 

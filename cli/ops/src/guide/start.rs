@@ -46,6 +46,7 @@ const PREFLIGHT_MAX: Duration = Duration::from_secs(20);
 
 /// The options of `system start`, whose help describes them.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the fields are the flags of the command")]
 pub struct Options {
     pub cluster: Option<ClusterId>,
     pub member: Option<MemberId>,

@@ -14,15 +14,20 @@ use super::limits::Limits;
 pub struct Submission {
     /// The key to sign with, instead of the identity's.
     pub key: Option<PathBuf>,
+    /// Whether it is only validated.
     pub dry_run: bool,
+    /// The id that makes a repetition safe.
     pub request_id: Option<String>,
+    /// What must hold when it arrives.
     pub expect: Expectations,
+    /// The limits that the operator has set.
     pub limits: Limits,
     /// Whether the vote goes to an equal proposal that somebody else has opened a moment earlier.
     pub joins_earlier: bool,
     /// The undecided proposals that the caller's plan knows. Nothing is opened if another one for the
     /// same act has come up since, as during a prompt.
     pub known_proposals: Option<Vec<String>>,
+    /// The confirmation that was given in advance.
     pub confirm: Confirm,
     /// How long to follow the decision, or `None` not to.
     pub wait: Option<Duration>,

@@ -34,7 +34,7 @@ pub struct Declare {
     pub survivor: Option<MemberId>,
     /// The accepted loss, or `None` for the loss that the last readings show.
     pub accept_loss: Option<AcceptedLoss>,
-    /// The time in which the plan must be signed and applied, or `None` for [`bundle::VALID_FOR`].
+    /// The time in which the plan must be signed and applied, or `None` for the default.
     pub valid_for: Option<Duration>,
     /// Further parameters of each declaration: `bump-revision` and `work-ms`.
     pub params: Vec<Param>,

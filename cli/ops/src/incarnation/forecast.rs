@@ -22,7 +22,7 @@ pub(super) struct Forecast {
 }
 
 /// Returns the two leaves that `plan` adds, as if every operator had signed.
-pub(super) fn new_leaves(plan: &IncarnationPlan) -> [Leaf; 2] {
+fn new_leaves(plan: &IncarnationPlan) -> [Leaf; 2] {
     // The settlement may have changed the operators.
     let lines = [placeholders(plan.charter()), placeholders(plan.previous_charter())].concat();
     [

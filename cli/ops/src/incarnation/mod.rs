@@ -5,7 +5,7 @@
 //! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] needs a coordinator.
 //! [`IncarnationPlan::settle`] adds what agents have verified beyond the kept log.
 //! On shared hosts, [`declare`] adds the declaration of the lost members to the plan, with the
-//! overrides and abandons that it needs; [`end_actions`] and [`open_declaration`] submit them.
+//! overrides and abandons that it needs; `end_actions` and `open_declaration` submit them.
 //!
 //! For advice on recovering a guarded cluster, see [`crate::advice`].
 
@@ -39,7 +39,6 @@ pub use self::declare::{Declare, declare};
 pub(crate) use self::exchange::{Exchange, SurvivingHost};
 pub(crate) use self::fetched::{Fetched, collection_name};
 pub use self::host::is_suspended;
-pub(crate) use self::plan::history;
 pub use self::plan::plan;
 pub use self::plan_file::IncarnationPlan;
 pub use self::report::{Obstacle, OpenSlot, Report};

@@ -15,7 +15,6 @@ use quorate_attest::text::Statement;
 use quorate_core::Ledger;
 
 use super::collection::{Collection, Log};
-use super::forecast::new_leaves;
 use super::host::refused;
 use super::plan_file::{DeclarationInputs, IncarnationPlan, successor};
 use super::report::Report;
@@ -179,19 +178,4 @@ fn next_origin(history: &History, reason: &Sentence) -> Result<Origin, Failure> 
     let digest = Digest::of(format!("{old}\n{}\n{reason}\n", history.root()).as_bytes());
     let salt = digest.as_bytes().first_chunk().copied().unwrap_or_default();
     Ok(Origin { network: old.network.clone(), incarnation, salt })
-}
-
-/// Returns the log's state as it will be after `plan`, which need not be signed yet. Its root is
-/// provisional, because the operators' signatures are part of the two new leaves.
-///
-/// # Errors
-/// The file `log` does not hold the log that the plan keeps.
-pub(crate) fn history(plan: &IncarnationPlan, log: &Path) -> Result<History, Failure> {
-    let mut history = Log::read(log)?.export.history;
-    for leaf in new_leaves(plan) {
-        let appended = history.append(&leaf, Signatures::Trust);
-        appended
-            .map_err(|why| Failure::unverified(format!("{}: {}", log.display(), chain(&why))))?;
-    }
-    Ok(history)
 }

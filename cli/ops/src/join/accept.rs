@@ -30,7 +30,7 @@ use crate::{files, tls};
 /// The name of the main configuration file until the folder is complete.
 const UNFINISHED: &str = ".unfinished.toml";
 
-/// The result of [`accept`](super::accept()).
+/// The result of [`Offer::accept`](super::Offer::accept).
 #[derive(Debug)]
 pub struct Accepted {
     /// The pinned charter.

@@ -13,6 +13,7 @@ const PREFIX: &str = "quorate-request:v1:";
 /// A verified request, and where its host awaits the grant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestLine {
+    /// The request.
     pub request: Request,
     /// The digest of the secret with which the host fetches its grant.
     pub ticket: Digest,
@@ -58,7 +59,9 @@ impl FromStr for RequestLine {
 /// A new host that an operator approves: by its line, or by the fingerprint of one that is posted.
 #[derive(Debug, Clone)]
 pub struct NamedHost {
+    /// The request's fingerprint.
     pub fingerprint: Digest,
+    /// The request, if it was given whole.
     pub line: Option<RequestLine>,
 }
 

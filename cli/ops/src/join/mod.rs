@@ -4,7 +4,7 @@
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
 //! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public,
 //!    and an operator signs it.
-//! 4. [`accept()`] completes the newcomer's folders, with empty stores. With parties, the
+//! 4. [`Offer::accept`] completes the newcomer's folders, with empty stores. With parties, the
 //!    host's owner first agrees to its settings (`offer`).
 //!
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an

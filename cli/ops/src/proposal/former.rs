@@ -19,7 +19,7 @@ pub(crate) fn attested(proposal: &Proposal) -> Vec<String> {
     members.iter().cloned().chain(hosts).collect()
 }
 
-/// Lists, like [`attested`], the hosts that it attests to stay off until the survivor has started.
+/// Lists the hosts that it attests to stay off until the survivor has started.
 pub fn staying_off(proposal: &Proposal) -> Vec<String> {
     let stays = |param: &&Param| {
         param.extra.as_ref().and_then(|it| it.as_str().strip_prefix("attest:")) == Some(STAYS_OFF)

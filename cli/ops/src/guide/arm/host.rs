@@ -35,16 +35,23 @@ pub trait Programs {
 /// The condition under which arming stops the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Restart {
+    /// Restart it if the cluster can spare it.
     IfSpared,
+    /// Restart it in any case.
     Always,
+    /// Leave it running.
     Never,
 }
 
 /// This host.
 pub struct Host<'a> {
+    /// The agent's configuration.
     pub config: &'a Config,
+    /// The member's gate.
     pub gate: &'a Gate,
+    /// The person who arms the host.
     pub console: &'a dyn Console,
+    /// The programs that arming runs.
     pub programs: &'a dyn Programs,
     /// The time that the member gets to participate after a start.
     pub start_limit: Duration,

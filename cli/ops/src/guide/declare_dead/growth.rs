@@ -40,6 +40,7 @@ const AMENDMENT: &str = "join.charter";
 
 /// The options of `declare-dead` for joining without files, whose help describes them.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the fields are the flags of the command")]
 pub struct GrowthOptions {
     pub approve: Vec<NamedHost>,
     pub from: Vec<Endpoint>,

@@ -56,6 +56,7 @@ const RETRY_FOR: Duration = Duration::from_secs(30);
 
 /// The options of `declare-dead`, whose help describes them.
 #[derive(Debug)]
+#[allow(missing_docs, reason = "the fields are the flags of the command")]
 pub struct Options {
     pub cluster: Option<ClusterId>,
     pub powered_off: Vec<String>,
