@@ -92,7 +92,7 @@ pub fn declare(
             .params
             .extend(former.filter_map(|host| host.attested(bundle::off(choices.stays_off))));
         let mut bundle = build(request, plan, &kept)?;
-        found.extend(obstacles::lift(&mut bundle, &forecast, &kept.reports)?);
+        found.extend(obstacles::lift(&mut bundle, &forecast)?);
         declarations.push(bundle);
     }
     plan.declarations = declarations;
@@ -205,7 +205,6 @@ mod tests {
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
-    use crate::incarnation::roster::Reports;
     use crate::proposal::last_known::LastKnown;
 
     /// Returns the plan that continues the log of `world`, which has no declaration yet.
@@ -238,7 +237,7 @@ mod tests {
         let known =
             LastKnown { readings: disks.iter().map(read).collect(), ..LastKnown::default() };
         let incarnation = world.origin().incarnation;
-        DeclarationInputs { ledger, known, reports: Reports::default(), incarnation }
+        DeclarationInputs { ledger, known, incarnation }
     }
 
     #[test]

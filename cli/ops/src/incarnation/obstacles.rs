@@ -7,7 +7,6 @@ use quorate_core::Rejection;
 use super::forecast::Forecast;
 use super::host::refused;
 use super::report::Obstacle;
-use super::roster::Reports;
 use crate::clock;
 use crate::failure::Failure;
 use crate::files::AGENT_CONFIG;
@@ -26,38 +25,27 @@ const REASONS: &[(&str, &str)] = &[
         "every dead member's host knows that the gates fail closed, or stays off until the cluster serves and is then erased",
     ),
     (
-        SURVIVOR_KNOWN,
+        "survivor-known",
         "no older agent is known to have seen the survivor join, so the dead members' hosts stay off until the cluster serves and are then erased",
     ),
 ];
-const SURVIVOR_KNOWN: &str = "survivor-known";
-/// The reason for that rule if the reports cover the survivor, but not the whole roster.
-const REPORTED: &str = "the agent of an older member reported the survivor before the loss";
 
 /// Finds what would block `bundle`, and adds the overrides that lift it.
 ///
 /// # Errors
 /// The coordinators would not open the declaration.
-pub(super) fn lift(
-    bundle: &mut Bundle,
-    forecast: &Forecast,
-    reports: &Reports,
-) -> Result<Vec<Obstacle>, Failure> {
-    let (proposal, ledger) = (bundle.proposal().clone(), forecast.ledger());
-    let (cluster, charter) = (&proposal.cluster, ledger.charter());
+pub(super) fn lift(bundle: &mut Bundle, forecast: &Forecast) -> Result<Vec<Obstacle>, Failure> {
+    let proposal = bundle.proposal().clone();
+    let (cluster, charter) = (&proposal.cluster, forecast.ledger().charter());
     let blockers = forecast.blockers(&proposal, charter.decision_wait(cluster)).map_err(|why| {
         refused(format!("the declaration for {cluster} would be refused: {why}")).help(
             "correct the options, or plan with --no-declaration and then follow `quorate status`",
         )
     })?;
-    let survivor = bundle.review(charter)?.survivor;
     let mut obstacles: Vec<Obstacle> = Vec::new();
     for blocker in blockers.iter().filter(|it| !ends_by_itself(it)) {
         let rule = rule_of(blocker);
-        let mut reason = REASONS.iter().find(|(name, _)| *name == rule).map(|(_, reason)| *reason);
-        if rule == SURVIVOR_KNOWN && reports.know(ledger.history(), cluster, &survivor) {
-            reason = Some(REPORTED);
-        }
+        let reason = REASONS.iter().find(|(name, _)| *name == rule).map(|(_, reason)| *reason);
         let lifted = reason
             .filter(|_| !mutant::is("plan-omits-overrides"))
             .and_then(|reason| rule.parse::<RuleName>().ok().zip(reason.parse::<Sentence>().ok()));

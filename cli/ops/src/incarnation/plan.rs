@@ -66,8 +66,8 @@ pub fn plan(
     let keys = survivors.into_values().map(|(key, _)| key).collect();
     let plain = successor(history.charter(), Version::LATEST, origin.clone(), keys)?;
     let notes: Vec<String> = collections.iter().flat_map(|it| it.roster_reports.clone()).collect();
-    let (reports, mut charter) = (Reports::verify(&notes, kept), plain.clone());
-    reports.carry(history, &mut charter);
+    let mut charter = plain.clone();
+    Reports::verify(&notes, kept).carry(history, &mut charter);
     let incarnation = IncarnationStatement {
         origin,
         epoch: charter.epoch,
@@ -98,8 +98,7 @@ pub fn plan(
         data: parsed(collections.iter().flat_map(|one| &one.readings)),
     };
     let ledger = ledgers.remove(source);
-    plan.kept =
-        ledger.map(|ledger| Arc::new(DeclarationInputs { ledger, known, reports, incarnation }));
+    plan.kept = ledger.map(|ledger| Arc::new(DeclarationInputs { ledger, known, incarnation }));
     Ok(plan)
 }
 

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::refused;
 use super::report::Report;
-use super::roster::{self, Reports};
+use super::roster;
 use super::settled::is_derived;
 use super::survivors::Fate;
 use crate::amendment::rules;
@@ -61,7 +61,6 @@ pub(super) struct DeclarationInputs {
     pub(super) ledger: Ledger,
     /// The agents' positions and readings, unverified.
     pub(super) known: LastKnown,
-    pub(super) reports: Reports,
     /// The highest incarnation that a survivor's host has seen.
     pub(super) incarnation: Incarnation,
 }

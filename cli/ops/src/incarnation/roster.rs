@@ -3,7 +3,7 @@
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::mutant;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::{Signatures, Signed};
@@ -33,13 +33,6 @@ impl Reports {
         };
         let genuine = notes.iter().filter_map(verify);
         Self(genuine.filter(|_| !mutant::is("recovery-drops-roster")).collect())
-    }
-
-    /// Returns whether these reports satisfy the rule for `survivor`.
-    pub(super) fn know(&self, history: &History, cluster: &ClusterId, survivor: &MemberId) -> bool {
-        let known = roster_known(history, cluster, Some(survivor), |agent| self.of(agent));
-        let mut own = history.charter().agents(cluster).filter(|line| line.member == *survivor);
-        own.all(|line| history.joined_at(line.key.name()) <= known)
     }
 
     /// Writes the line `roster-known` of each cluster in which the reports show more than `history`.
