@@ -84,7 +84,7 @@ pub struct Options {
     pub holds: SafetyWaits,
     /// Whether the members' gates fail open or closed.
     pub gate: Gate,
-    /// The version of the rules.
+    /// The version of the rules, if that is older than the one which `init` writes.
     pub rules: Version,
     /// The machines that etcd members run on, one each; this one if there are none.
     pub machines: Option<Arc<Namespaces>>,
@@ -243,6 +243,8 @@ impl<'a> Builder<'a> {
         let mut first = first.statement;
         if self.options.rules == Version::V1 {
             first.rule.retain(|line| line.rule.as_str() != "version");
+        } else if self.options.rules < first.version() {
+            first.set_version(self.options.rules);
         }
         if let SafetyWaits::Short { grace_ms } = self.options.holds {
             settings::shorten(&mut first, grace_ms);
