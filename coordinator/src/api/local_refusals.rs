@@ -1,15 +1,11 @@
-//! A tower layer that names this coordinator in every gRPC refusal that another one might not give.
+//! Names this coordinator in every gRPC refusal that another one might not give.
 //!
-//! Clients try the next coordinator after such a refusal. The layer stands before both ports, so a
+//! Clients try the next coordinator after such a refusal. This applies to both ports, so a
 //! leader's refusal of a forwarded write names the leader.
 
-use std::task::{Context, Poll};
-
-use futures::future::BoxFuture;
-use http::{Request, Response};
+use http::Response;
 use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tonic::{Code, Status, body::Body};
-use tower::{Layer, Service};
 
 use crate::replica::handle::Handle;
 
@@ -35,48 +31,11 @@ const LOCAL_WHILE_BEHIND: [ErrorCode; 8] = [
     ErrorCode::UnknownValidator,
 ];
 
-#[derive(Clone)]
-pub(crate) struct LocalRefusals(pub(crate) Handle);
-
-impl<S> Layer<S> for LocalRefusals {
-    type Service = LocalRefusalService<S>;
-
-    fn layer(&self, inner: S) -> LocalRefusalService<S> {
-        LocalRefusalService { handle: self.0.clone(), inner }
-    }
-}
-
-/// A service whose local refusals name this coordinator.
-#[derive(Clone)]
-pub(crate) struct LocalRefusalService<S> {
-    handle: Handle,
-    inner: S,
-}
-
-impl<S> Service<Request<Body>> for LocalRefusalService<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-    S::Future: Send + 'static,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.inner.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        let (handle, response) = (self.handle.clone(), self.inner.call(request));
-        Box::pin(async move {
-            let response = response.await?;
-            // A refusal travels in the headers.
-            let refusal = Status::from_header_map(response.headers());
-            Ok(refusal
-                .and_then(|status| named(&status, &handle))
-                .map_or(response, Status::into_http))
-        })
-    }
+/// Adds this coordinator's name to `response`, if that is a local refusal.
+pub(super) fn add_name(response: Response<Body>, handle: &Handle) -> Response<Body> {
+    // A refusal travels in the headers.
+    let refusal = Status::from_header_map(response.headers());
+    refusal.and_then(|status| named(&status, handle)).map_or(response, Status::into_http)
 }
 
 /// Returns `status` with this coordinator's name, if it is local and names no coordinator yet.

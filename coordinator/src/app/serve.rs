@@ -29,14 +29,12 @@ use crate::{
     admission::{AdmissionLayer, access::Caller},
     api::{
         board,
-        call_limit::CallLimit,
-        directory::DirectoryLayer,
+        call_layer::CallLayer,
         grpc::{
             self, Context,
             mailbox::{MailboxService, Mode},
         },
         http::{self, HttpState},
-        local_refusals::LocalRefusals,
     },
     app::{Addresses, StartError, bind},
     replica::raft::server::RaftServer,
@@ -46,7 +44,6 @@ use crate::{
     },
     signer::exchange::{self, ExchangeServer},
     tasks::handover::probe::Prober,
-    telemetry::Timed,
     transport::accept::{Accepted, Authentication, Limits, accept},
 };
 
@@ -221,12 +218,14 @@ impl ListenerPlan<'_> {
             .map_err(|error| StartError::Reflection(error.to_string()))
     }
 
+    fn call_layer(&self, limit: Option<Duration>) -> CallLayer {
+        let (clock, handle) = (self.environment.clock.clone(), self.context.handle.clone());
+        CallLayer { limit, clock, handle }
+    }
+
     fn public(&self, routes: Routes) -> Router<Layers> {
         public_server()
-            .layer(CallLimit(Some(CALL_TIMEOUT)))
-            .layer(Timed { clock: self.environment.clock.clone() })
-            .layer(DirectoryLayer(self.context.handle.clone()))
-            .layer(LocalRefusals(self.context.handle.clone()))
+            .layer(self.call_layer(Some(CALL_TIMEOUT)))
             .layer(self.admission.clone())
             .add_routes(routes)
     }
@@ -266,24 +265,14 @@ impl ListenerPlan<'_> {
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
-            .layer(CallLimit(None))
-            .layer(Timed { clock: self.environment.clock.clone() })
-            .layer(DirectoryLayer(self.context.handle.clone()))
-            .layer(LocalRefusals(self.context.handle.clone()))
+            .layer(self.call_layer(None))
             .layer(self.admission.clone())
             .add_routes(routes))
     }
 }
 
-/// Outermost first: the time limit; timing, so that refusals are counted; this coordinator's name;
-/// admission.
-type Layers = Stack<
-    AdmissionLayer,
-    Stack<
-        LocalRefusals,
-        Stack<DirectoryLayer, Stack<Timed, Stack<CallLimit, tower::layer::util::Identity>>>,
-    >,
->;
+/// The call layer stands outside admission control, so that its refusals are counted.
+type Layers = Stack<AdmissionLayer, Stack<CallLayer, tower::layer::util::Identity>>;
 
 /// Returns the caller on the plain-text listener of a demo.
 fn plain_reader(context: &Context) -> Result<Caller, StartError> {

@@ -1,6 +1,6 @@
-//! Metrics and the layer that times every call.
+//! Metrics and the timing of every call.
 
-mod layer;
+mod call_timer;
 mod table;
 mod zero;
 
@@ -10,11 +10,8 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::zero::register_peer;
-pub use self::{
-    layer::Timed,
-    table::{METRICS, Metric, reference},
-};
+pub use self::table::{METRICS, Metric};
+pub(crate) use self::{call_timer::CallTimer, zero::register_peer};
 
 /// The process's recorder: installed once, whoever starts first, since `metrics` allows only one.
 static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();

@@ -162,37 +162,38 @@ fn unit(name: &str) -> Unit {
     }
 }
 
-/// Returns the reference page, from the table.
-pub fn reference() -> String {
-    let mut page = String::from(
-        "# Metrics\n\n<!-- Generated from coordinator/src/telemetry/table.rs: \
-         UPDATE_REFERENCE=1 cargo test -p quorate-coordinator reference -->\n\n\
-         `GET /metrics` on the public port, role `reader` or above. *Where*: each coordinator for itself, \
-         the replicated state (equal everywhere up to replication lag), or the leader only. Counters start at 0, except \
-         that those of the replicated state appear once the coordinator has read its log. Agents have \
-         [their own metrics](#agents).\n\n\
-         | name | kind | labels | where | meaning |\n|--|--|--|--|--|\n",
-    );
-    for metric in METRICS {
-        let kind = match metric.kind {
-            Counter => "counter",
-            Gauge => "gauge",
-            Histogram => "histogram",
-        };
-        let at = match metric.at {
-            Each => "each",
-            Replicated => "replicated",
-            Leader => "leader only",
-        };
-        let labels = metric.labels.join(", ");
-        page += &format!("| `{}` | {kind} | {labels} | {at} | {} |\n", metric.name, metric.help);
-    }
-    page
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Returns the reference page, from the table.
+    fn reference() -> String {
+        let mut page = String::from(
+            "# Metrics\n\n<!-- Generated from coordinator/src/telemetry/table.rs: \
+             UPDATE_REFERENCE=1 cargo test -p quorate-coordinator reference -->\n\n\
+             `GET /metrics` on the public port, role `reader` or above. *Where*: each coordinator for itself, \
+             the replicated state (equal everywhere up to replication lag), or the leader only. Counters start at 0, except \
+             that those of the replicated state appear once the coordinator has read its log. Agents have \
+             [their own metrics](#agents).\n\n\
+             | name | kind | labels | where | meaning |\n|--|--|--|--|--|\n",
+        );
+        for metric in METRICS {
+            let kind = match metric.kind {
+                Counter => "counter",
+                Gauge => "gauge",
+                Histogram => "histogram",
+            };
+            let at = match metric.at {
+                Each => "each",
+                Replicated => "replicated",
+                Leader => "leader only",
+            };
+            let labels = metric.labels.join(", ");
+            page +=
+                &format!("| `{}` | {kind} | {labels} | {at} | {} |\n", metric.name, metric.help);
+        }
+        page
+    }
 
     #[test]
     fn metric_names_are_unique_prefixed_and_end_with_their_unit() {
