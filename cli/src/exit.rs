@@ -1,3 +1,3 @@
 //! The exit codes.
 
-pub(crate) use quorate_ops::guide::exit::{CommandResult, Exit};
+pub(crate) use quorate_ops::failure::exit::{CommandResult, Exit};

@@ -39,7 +39,7 @@ fn main() -> ExitCode {
     quorate_platform::pace::start();
     let printer = cli.printer();
     let done = command::run(cli, printer).map_err(command::with_retry_command);
-    let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);
+    let exit = done.as_ref().map_or_else(|failure| failure.kind, |exit| *exit);
     service::finish(move || {
         if let Err(failure) = done {
             printer.fail(&failure);

@@ -27,46 +27,9 @@ pub enum ExitCode {
 }
 
 impl ExitCode {
-    /// Every exit code, ascending.
-    pub const ALL: [Self; 10] = [
-        Self::Ok,
-        Self::Error,
-        Self::Usage,
-        Self::Negative,
-        Self::NoQuorum,
-        Self::RateLimited,
-        Self::NotConfirmed,
-        Self::Precondition,
-        Self::NotAuthorised,
-        Self::WaitTimedOut,
-    ];
-
     /// Returns the number.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
-    }
-
-    /// Its one meaning, for help and reference.
-    #[must_use]
-    pub const fn meaning(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Error => "error",
-            Self::Usage => "usage",
-            Self::Negative => "negative answer or verification failed",
-            Self::NoQuorum => "no quorum or unreachable",
-            Self::RateLimited => "rate-limited",
-            Self::NotConfirmed => "not confirmed",
-            Self::Precondition => "precondition failed",
-            Self::NotAuthorised => "not authorised",
-            Self::WaitTimedOut => "wait timed out",
-        }
-    }
-}
-
-impl From<ExitCode> for std::process::ExitCode {
-    fn from(code: ExitCode) -> Self {
-        Self::from(code.code())
     }
 }

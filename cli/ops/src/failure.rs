@@ -3,6 +3,7 @@
 //! A coordinator's refusal arrives as a gRPC status and keeps its reason. A failure detected on this
 //! host has a [`LocalReason`].
 
+pub mod exit;
 mod remote;
 
 use std::collections::BTreeMap;
@@ -14,30 +15,7 @@ use quorate_node::profile::FlagError;
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
-/// The kind of a failure. The set is closed, because the CLI has one exit code for each kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FailureKind {
-    /// A failure that no other kind covers.
-    Error,
-    /// An argument is wrong; nothing was sent.
-    Usage,
-    /// A negative answer, or a failed verification.
-    Negative,
-    /// No quorum, no leader or no reachable coordinator; the outcome of a write may be unknown.
-    NoQuorum,
-    /// A budget, cooldown or caller limit.
-    RateLimited,
-    /// A dangerous action was not confirmed.
-    NotConfirmed,
-    /// A rule, the slot, an expectation or a closed proposal.
-    Precondition,
-    /// This identity is not authorised.
-    NotAuthorised,
-    /// A wait timed out; the operation continues.
-    WaitTimedOut,
-    /// The caller interrupted the operation.
-    Interrupted,
-}
+use self::exit::Exit;
 
 macro_rules! local_reasons {
     ($($variant:ident = $word:literal, $kind:ident, $meaning:literal;)*) => {
@@ -58,10 +36,10 @@ macro_rules! local_reasons {
                 }
             }
 
-            /// Returns the kind of failure.
-            pub const fn kind(self) -> FailureKind {
+            /// Returns the exit code of such a failure.
+            pub const fn kind(self) -> Exit {
                 match self {
-                    $(Self::$variant => FailureKind::$kind,)*
+                    $(Self::$variant => Exit::$kind,)*
                 }
             }
 
@@ -123,9 +101,9 @@ pub struct Failure(Box<Facts>);
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Facts {
-    /// The kind, which tells a caller how to react.
+    /// The exit code, which also tells a caller how to react.
     #[serde(skip)]
-    pub kind: FailureKind,
+    pub kind: Exit,
     /// The gRPC code's name, or `LOCAL` for a failure detected on this host.
     pub code: String,
     /// The stable reason.
@@ -187,7 +165,7 @@ fn nearest_key(message: &str) -> Option<&str> {
 
 impl Failure {
     /// Creates a failure without metadata.
-    pub fn bare(kind: FailureKind, code: &str, reason: &str, message: impl Into<String>) -> Self {
+    pub fn bare(kind: Exit, code: &str, reason: &str, message: impl Into<String>) -> Self {
         Self::from(Facts {
             kind,
             code: code.to_owned(),

@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::timestamp_ms;
-use crate::failure::{Failure, FailureKind};
+use crate::failure::Failure;
+use crate::failure::exit::Exit;
 use crate::session::Session;
 
 /// The time for the first answer.
@@ -52,7 +53,7 @@ where
             }
             Ok((id, Err(error))) => {
                 let failure = Failure::from(error);
-                refusals.extend((failure.kind != FailureKind::NoQuorum).then_some((id, failure)));
+                refusals.extend((failure.kind != Exit::NoQuorum).then_some((id, failure)));
             }
             Err(_) => {}
         }

@@ -114,7 +114,7 @@ fn reasons() -> Reasons {
     });
     let local = LocalReason::ALL.iter().map(|reason| ReasonRow {
         reason: reason.word(),
-        exit: Exit::from(reason.kind()).code(),
+        exit: reason.kind().code(),
         code: "LOCAL".to_owned(),
         retry: "never",
         meaning: reason.meaning().to_owned(),
@@ -147,7 +147,6 @@ mod reference;
 
 #[cfg(test)]
 mod tests {
-    use quorate_ops::failure::FailureKind;
     use quorate_proto::client::{Attempts, CallError};
 
     use super::*;
@@ -177,9 +176,9 @@ mod tests {
             (unknown(""), "NO_QUORUM"),
             (unknown("6f1c"), "OUTCOME_UNKNOWN"),
         ] {
-            let exit = Exit::from(FailureKind::from(error.exit_code()));
+            let exit = Exit::from(error.exit_code());
             let failure = Failure::from(error);
-            assert_eq!((failure.reason.as_str(), Exit::from(failure.kind)), (reason, exit));
+            assert_eq!((failure.reason.as_str(), failure.kind), (reason, exit));
             let row = listed.iter().find(|row| row.reason == reason);
             let row = row.map(|row| (row.exit, row.code.as_str()));
             assert_eq!(row, Some((exit.code(), failure.code.as_str())), "{reason}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_ops::advice::{Condition, Recovery, examine, in_context, restrictions, ungated_hosts};
 use quorate_ops::declare_dead::Quorum;
-use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_ops::settle;
 use quorate_proto::client::Route;
@@ -95,7 +95,7 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: args.hashes };
     let status = match session.client.get_status(request).await.map_err(Failure::from) {
         Ok(status) => status,
-        Err(failure) if failure.kind == FailureKind::NoQuorum => {
+        Err(failure) if failure.kind == Exit::NoQuorum => {
             return Box::pin(without_quorum(session, args, env, failure)).await;
         }
         Err(failure) => return Err(failure),

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorate_ops::clock::{ms_of, now_ms, span, timestamp_ms};
-use quorate_ops::guide::exit::Exit;
+use quorate_ops::failure::exit::Exit;
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
 
 use self::members::Notes;

@@ -25,7 +25,8 @@ use quorate_proto::planner::{Answers, ClusterState, Renderer, Service, System, V
 
 use super::restriction::restrictions;
 use crate::audit::export_to;
-use crate::failure::{Failure, FailureKind, chain};
+use crate::failure::exit::Exit;
+use crate::failure::{Failure, chain};
 use crate::session::Session;
 use crate::{join, proposal};
 
@@ -307,7 +308,7 @@ async fn replaced(
         let epoch = match session.client.get_decision(request).await.map_err(Failure::from) {
             Ok(response) => response.decision.unwrap_or_default().epoch,
             // A settlement brings back tombstones without their decisions.
-            Err(failure) if failure.kind != FailureKind::NoQuorum => continue,
+            Err(failure) if failure.kind != Exit::NoQuorum => continue,
             Err(failure) => return Err(failure),
         };
         if epoch >= charter.epoch.get() {

@@ -61,7 +61,7 @@ pub fn sign_off(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::FailureKind;
+    use crate::failure::exit::Exit;
 
     fn list(open: &[&str]) -> Vec<Checked> {
         let one = |(check, standing): (&str, CheckStatus)| Checked {
@@ -83,15 +83,12 @@ mod tests {
     fn unmeasured_checks_must_be_signed_off_by_name_in_the_signed_reason() {
         let checks = list(&["write-succeeds", "height-grows"]);
         let refused = sign_off("done", &checks, &[], 256).unwrap_err();
-        assert_eq!(
-            (refused.kind, refused.reason.as_str()),
-            (FailureKind::Precondition, "CHECKLIST_OPEN")
-        );
+        assert_eq!((refused.kind, refused.reason.as_str()), (Exit::Precondition, "CHECKLIST_OPEN"));
         assert!(refused.message.contains("write-succeeds height-grows"), "{}", refused.message);
         let refused = sign_off("done", &checks, &names(&["height-grows"]), 256).unwrap_err();
         assert_eq!(refused.metadata["checks"], "write-succeeds");
         let refused = sign_off("done", &checks, &names(&["looks-fine"]), 256).unwrap_err();
-        assert_eq!(refused.kind, FailureKind::Usage);
+        assert_eq!(refused.kind, Exit::Usage);
         let both = "done (signed off: write-succeeds height-grows)";
         let signed = names(&["height-grows", "write-succeeds"]);
         assert_eq!(sign_off("done", &checks, &signed, 256).unwrap(), both);

@@ -8,7 +8,8 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest, GetStatusResponse, RecoveryStage};
 use tokio::task::JoinSet;
 
-use crate::failure::{Failure, FailureKind};
+use crate::failure::Failure;
+use crate::failure::exit::Exit;
 use crate::session::{ACCEPT_WITHIN, Session};
 
 /// The time that each coordinator gets to give its own view.
@@ -80,7 +81,7 @@ impl Quorum {
             GetStatusRequest { consistency: Consistency::Linearizable.into(), with_hashes: false };
         match client.get_status(request).await.map_err(Failure::from) {
             Ok(_) => {}
-            Err(failure) if failure.kind == FailureKind::NoQuorum => quorum.refusal = Some(failure),
+            Err(failure) if failure.kind == Exit::NoQuorum => quorum.refusal = Some(failure),
             Err(failure) => return Err(failure),
         }
         Ok(quorum)

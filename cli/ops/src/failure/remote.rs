@@ -9,22 +9,23 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
 use quorate_proto::problem::Problem;
 
-use crate::failure::{Facts, Failure, FailureKind, LocalReason, chain};
+use crate::failure::exit::Exit;
+use crate::failure::{Facts, Failure, LocalReason, chain};
 
 const STALE: &str = "`--stale` reads from any coordinator that answers";
 
-impl From<ExitCode> for FailureKind {
+impl From<ExitCode> for Exit {
     fn from(code: ExitCode) -> Self {
         match code {
-            ExitCode::Ok | ExitCode::Error => FailureKind::Error,
-            ExitCode::Usage => FailureKind::Usage,
-            ExitCode::Negative => FailureKind::Negative,
-            ExitCode::NoQuorum => FailureKind::NoQuorum,
-            ExitCode::RateLimited => FailureKind::RateLimited,
-            ExitCode::NotConfirmed => FailureKind::NotConfirmed,
-            ExitCode::Precondition => FailureKind::Precondition,
-            ExitCode::NotAuthorised => FailureKind::NotAuthorised,
-            ExitCode::WaitTimedOut => FailureKind::WaitTimedOut,
+            ExitCode::Ok | ExitCode::Error => Exit::Error,
+            ExitCode::Usage => Exit::Usage,
+            ExitCode::Negative => Exit::Negative,
+            ExitCode::NoQuorum => Exit::NoQuorum,
+            ExitCode::RateLimited => Exit::RateLimited,
+            ExitCode::NotConfirmed => Exit::NotConfirmed,
+            ExitCode::Precondition => Exit::Precondition,
+            ExitCode::NotAuthorised => Exit::NotAuthorised,
+            ExitCode::WaitTimedOut => Exit::WaitTimedOut,
         }
     }
 }

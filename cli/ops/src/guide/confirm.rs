@@ -254,7 +254,7 @@ pub fn confirm_ungated(proposal: &Proposal, console: &dyn Console) -> Result<(),
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failure::FailureKind;
+    use crate::failure::exit::Exit;
 
     fn question(danger: Danger) -> Question {
         Question {
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(question.by_flag("cluster", Some("shop"), Some(2)).ok(), Some(Some(2)));
         for (name, number) in [(None, Some(2)), (Some("shop2"), Some(2)), (Some("shop"), None)] {
             let failure = question.by_flag("cluster", name, number).expect_err("refused");
-            assert_eq!(failure.kind, FailureKind::NotConfirmed);
+            assert_eq!(failure.kind, Exit::NotConfirmed);
             assert_eq!(failure.metadata["flags"], "--confirm=shop --expect-answering 2");
         }
     }

@@ -9,9 +9,9 @@ use quorate_node::voter::vote::Guard;
 use quorate_proto::cost::Cost;
 use quorate_proto::pb::v1 as pb;
 
-use super::exit::Exit;
 use super::report::{Next, Report, StartView};
 use crate::failure::Failure;
+use crate::failure::exit::Exit;
 use crate::incarnation::{Applied, Collection, IncarnationPlan, Verified};
 use crate::session::{Options, Session};
 use crate::signing::{Signer, guard};

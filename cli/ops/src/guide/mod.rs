@@ -8,7 +8,6 @@ pub mod confirm;
 pub mod console;
 pub mod declare_dead;
 mod disks;
-pub mod exit;
 pub mod intent;
 pub mod limits;
 pub mod newcomer;

@@ -11,7 +11,8 @@ use quorate_proto::shell;
 
 use super::confirm::{Danger, Question, confirm_ungated};
 use super::console::Console;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::Exit;
+use crate::failure::{Failure, LocalReason};
 use crate::files;
 use crate::incarnation::{self, IncarnationPlan, Verified};
 use crate::proposal::bundle::Bundle;
@@ -111,10 +112,8 @@ pub async fn verified(
         match incarnation::verify(session, plan).await {
             Ok(verified) => return Ok(verified),
             Err(failure) => {
-                let may_pass = matches!(
-                    failure.kind,
-                    FailureKind::NoQuorum | FailureKind::Negative | FailureKind::Precondition
-                );
+                let may_pass =
+                    matches!(failure.kind, Exit::NoQuorum | Exit::Negative | Exit::Precondition);
                 if !may_pass || limit.is_none_or(|limit| began.elapsed() > limit) {
                     return Err(failure);
                 }

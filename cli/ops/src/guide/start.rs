@@ -22,7 +22,6 @@ use tokio::time::Instant;
 use super::confirm::{Confirm, Danger, Question, confirm_ungated, warn_of_attestations};
 use super::console::{Console, Output};
 use super::disks::read_disks;
-use super::exit::{CommandResult, Exit};
 use super::intent::parse_param;
 use super::propose::proposer;
 use super::report::StartView;
@@ -30,7 +29,8 @@ use super::tally::{next_votes, operators_needed};
 use super::vote::{approve_own, withdraw};
 use crate::advice::start::{Choices, ProposedStart};
 use crate::advice::{Step, read};
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::{CommandResult, Exit};
+use crate::failure::{Failure, LocalReason};
 use crate::proposal::declare::add_default_method;
 use crate::proposal::{Draft, former, open_draft};
 use crate::session::Session;
@@ -98,7 +98,7 @@ pub async fn run(args: &Options, console: &dyn Console) -> CommandResult {
                 tokio::time::sleep(POLL).await;
             }
             Err(failure)
-                if failure.kind == FailureKind::NoQuorum
+                if failure.kind == Exit::NoQuorum
                     && args.wait.is_some()
                     && Instant::now() < end =>
             {
@@ -189,8 +189,7 @@ impl Start<'_> {
             tokio::time::sleep(POLL).await;
             match self.read().await {
                 // The coordinators may be electing a leader.
-                Err(failure)
-                    if failure.kind == FailureKind::NoQuorum && Instant::now() < self.end => {}
+                Err(failure) if failure.kind == Exit::NoQuorum && Instant::now() < self.end => {}
                 taken => return taken,
             }
         }

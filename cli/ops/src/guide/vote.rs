@@ -13,10 +13,10 @@ use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, Sub
 
 use super::confirm::{Danger, Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output};
-use super::exit::{CommandResult, Exit};
 use super::preflight::{Review, before_vote, show, show_cost, with_cost};
 use super::submission::Submission;
 use super::tally::{is_undecided, next_votes};
+use crate::failure::exit::{CommandResult, Exit};
 use crate::failure::{Failure, LocalReason};
 use crate::names::{last, short};
 use crate::proposal::{check_time_to_live, fetch, former, resolve, successor};

@@ -188,7 +188,7 @@ mod tests {
     use quorate_attest::leaf::Leaf;
 
     use super::*;
-    use crate::failure::FailureKind;
+    use crate::failure::exit::Exit;
 
     fn charter() -> Charter {
         let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
@@ -224,10 +224,7 @@ mod tests {
             &["ttl-ms 600000", "ttl-ms 600001"],
         ] {
             let failure = open(Kind::BanPeer, params).unwrap_err();
-            assert_eq!(
-                (failure.kind, failure.reason.as_str()),
-                (FailureKind::Usage, "BAD_ARGUMENT")
-            );
+            assert_eq!((failure.kind, failure.reason.as_str()), (Exit::Usage, "BAD_ARGUMENT"));
             assert_eq!(
                 failure.message,
                 "the time to live of ban-peer is one parameter in milliseconds, for example \
@@ -293,7 +290,7 @@ mod tests {
     #[test]
     fn a_kind_that_never_expires_refuses_a_ttl() {
         let failure = open(Kind::Restart, &["ttl-ms 600000"]).unwrap_err();
-        assert_eq!(failure.kind, FailureKind::Usage);
+        assert_eq!(failure.kind, Exit::Usage);
         assert_eq!(failure.message, "restart does not expire; remove --param ttl-ms");
         let failure = open(Kind::Quiesce, &["ttl-ms 600000"]).unwrap_err();
         assert_eq!(failure.message, "quiesce takes its duration as --param for-ms, not ttl-ms");

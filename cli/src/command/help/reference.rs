@@ -7,6 +7,20 @@ use quorate_ops::failure::LocalReason;
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::exit_code::ExitCode;
 
+/// The exit codes that the reference lists, ascending.
+const MEANINGS: [(ExitCode, &str); 10] = [
+    (ExitCode::Ok, "ok"),
+    (ExitCode::Error, "error"),
+    (ExitCode::Usage, "usage"),
+    (ExitCode::Negative, "negative answer or verification failed"),
+    (ExitCode::NoQuorum, "no quorum or unreachable"),
+    (ExitCode::RateLimited, "rate-limited"),
+    (ExitCode::NotConfirmed, "not confirmed"),
+    (ExitCode::Precondition, "precondition failed"),
+    (ExitCode::NotAuthorised, "not authorised"),
+    (ExitCode::WaitTimedOut, "wait timed out"),
+];
+
 #[test]
 fn the_reference_is_generated_from_both_tables() {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/reasons.md");
@@ -32,8 +46,8 @@ fn reference() -> String {
          is local to one coordinator also has the fact `coordinator`: ask the next one.\n\n\
          ## Exit codes\n\n| code | meaning |\n|---|---|\n",
     );
-    for exit in ExitCode::ALL {
-        let _ = writeln!(text, "| {} | {} |", exit.code(), exit.meaning());
+    for (exit, meaning) in MEANINGS {
+        let _ = writeln!(text, "| {} | {meaning} |", exit.code());
     }
     text.push_str("\nInterrupted by a signal: 130 (SIGINT) or 143 (SIGTERM).\n");
     push_remote(&mut text);
@@ -81,7 +95,7 @@ fn push_local(text: &mut String) {
          | reason | exit | meaning |\n|---|---|---|\n",
     );
     for reason in LocalReason::ALL {
-        let (word, exit) = (reason.word(), crate::exit::Exit::from(reason.kind()).code());
+        let (word, exit) = (reason.word(), reason.kind().code());
         let _ = writeln!(text, "| {word} | {exit} | {} |", reason.meaning());
     }
 }

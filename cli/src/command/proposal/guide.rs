@@ -4,11 +4,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::exit::Exit;
 use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
-use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::failure::Failure;
 use quorate_ops::guide::console::command_with;
 use quorate_ops::guide::submission::Submission;
 use quorate_ops::proposal::{fetch, list};
@@ -176,14 +177,14 @@ pub(in crate::command) async fn find_all(
 pub(in crate::command) fn with_next_step(failure: Failure) -> Failure {
     let mut words: Vec<String> = typed_words().collect();
     let flags = failure.metadata.get("flags").cloned();
-    match flags.filter(|_| failure.kind == FailureKind::NotConfirmed) {
+    match flags.filter(|_| failure.kind == Exit::NotConfirmed) {
         Some(flags) => {
             words.retain(|word| !word.starts_with("--confirm"));
             let has_count = words.iter().any(|word| word.starts_with("--expect-answering"));
             let flags = flags.split(' ').take(if has_count { 1 } else { usize::MAX });
             failure.help(command_with(words, flags.map(str::to_owned)))
         }
-        None if failure.kind == FailureKind::WaitTimedOut
+        None if failure.kind == Exit::WaitTimedOut
             || failure.reason == ErrorCode::OutcomeUnknown.reason() =>
         {
             failure.help(command_with(words, []))

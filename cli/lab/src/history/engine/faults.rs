@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_ops::guide::exit::Exit;
+use quorate_ops::failure::exit::Exit;
 use quorate_proto::pb::v1::MemberState;
 
 use super::super::checker;
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn only_a_closed_gate_counts_as_a_refusal() {
         let ends_with = |reason: LocalReason| Output {
-            code: Some(Exit::from(reason.kind()).code().into()),
+            code: Some(reason.kind().code().into()),
             stdout: String::new(),
             stderr: String::new(),
         };

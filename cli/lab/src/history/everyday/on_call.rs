@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_ops::clock::now_ms;
-use quorate_ops::guide::exit::Exit;
+use quorate_ops::failure::exit::Exit;
 use quorate_proto::planner::When;
 
 use super::super::page::{Advice, Operation, Page};

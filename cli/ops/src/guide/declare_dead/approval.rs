@@ -19,7 +19,7 @@ use super::{Guide, names};
 use crate::clock;
 use crate::declare_dead::changes_only_hosts;
 use crate::failure::Failure;
-use crate::guide::exit::Exit;
+use crate::failure::exit::Exit;
 use crate::guide::report::{Next, Place};
 use crate::join::{self, Request, RequestLine, Standing, fetch, materials, signed_grant};
 use crate::names::last;

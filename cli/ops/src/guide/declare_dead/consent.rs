@@ -6,7 +6,8 @@ use quorate_attest::watch::UNGATED_PARAM;
 
 use super::Guide;
 use super::attested::Attested;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::Exit;
+use crate::failure::{Failure, LocalReason};
 use crate::guide::confirm::{Confirm, Question};
 use crate::guide::console::command_with;
 use crate::proposal::start_wait::attest_staying_off;
@@ -117,7 +118,7 @@ impl Guide<'_> {
 
     /// Gives a missing confirmation the complete command, which also attests `hosts`.
     pub(super) fn completed(&self, mut failure: Failure, hosts: &Attested) -> Failure {
-        if failure.kind != FailureKind::NotConfirmed
+        if failure.kind != Exit::NotConfirmed
             || !failure.metadata.contains_key("flags")
             || failure.metadata.contains_key(UNGATED_PARAM)
         {

@@ -37,11 +37,12 @@ pub use self::growth::GrowthOptions;
 use self::reporter::{Reporter, Turn};
 use self::survivor::Survivor;
 use crate::deployment::HostPort;
-use crate::failure::{Failure, FailureKind};
+use crate::failure::Failure;
+use crate::failure::exit::CommandResult;
+use crate::failure::exit::Exit;
 use crate::files::{self, COORDINATOR_CONFIG};
 use crate::guide::confirm::Confirm;
 use crate::guide::console::{Console, Pending};
-use crate::guide::exit::CommandResult;
 use crate::guide::intent::typed_param;
 use crate::guide::limits::Limits;
 use crate::guide::recovery_plan;
@@ -173,7 +174,7 @@ async fn cluster(
         return Ok(cluster.clone());
     }
     let charter = match session.charter().await {
-        Err(failure) if failure.kind == FailureKind::NoQuorum => {
+        Err(failure) if failure.kind == Exit::NoQuorum => {
             recovery_plan::pinned(console)?.ok_or(failure)?
         }
         charter => charter?,
@@ -292,7 +293,7 @@ impl Guide<'_> {
                     // The coordinators may have lost their quorum since the first look.
                     let has_begun =
                         !self.memory.awaited.is_empty() || !self.memory.targets.is_empty();
-                    self.memory.has_quorum &= has_begun || failure.kind != FailureKind::NoQuorum;
+                    self.memory.has_quorum &= has_begun || failure.kind != Exit::NoQuorum;
                     if !self.memory.has_quorum {
                         self.notice_loss();
                     }
@@ -310,12 +311,10 @@ impl Guide<'_> {
         let is_starting =
             if has_quorum { self.memory.has_newcomers } else { self.reporter.has_reported() };
         let is_starting = is_starting
-            || (!has_quorum
-                && !self.memory.survivors.is_empty()
-                && failure.kind == FailureKind::NoQuorum);
+            || (!has_quorum && !self.memory.survivors.is_empty() && failure.kind == Exit::NoQuorum);
         failure.reason == ErrorCode::ExpectationFailed.reason()
-            || (failure.kind == FailureKind::NoQuorum && (has_quorum || is_starting))
-            || (failure.kind == FailureKind::Precondition && is_starting)
+            || (failure.kind == Exit::NoQuorum && (has_quorum || is_starting))
+            || (failure.kind == Exit::Precondition && is_starting)
     }
 
     /// Gives the reports about a loss their full time, however late the loss shows.

@@ -16,9 +16,9 @@ use super::attested::Attested;
 use super::reporter::Turn;
 use super::survivor::START_THEM;
 use crate::clock::now_ms;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::Exit;
+use crate::failure::{Failure, LocalReason};
 use crate::guide::console::Aside;
-use crate::guide::exit::Exit;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
 use crate::incarnation::{Exchange, Fetched, IncarnationPlan, Log, collection_name, remote};
@@ -295,7 +295,7 @@ impl Guide<'_> {
         self.reporter.restart();
         // The survivor may have rebooted during the prompt.
         while has_signed && let Err(failure) = mailboxes.post(TOPIC, &plan.to_bytes()?).await {
-            if failure.kind != FailureKind::NoQuorum {
+            if failure.kind != Exit::NoQuorum {
                 return Err(failure);
             }
             self.reporter.note("waiting: the survivor does not answer".to_owned());

@@ -8,9 +8,9 @@ use tokio::time::Instant;
 
 use super::Options;
 use super::attested::Attested;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::Exit;
+use crate::failure::{Failure, LocalReason};
 use crate::guide::console::{Console, Output, command_with};
-use crate::guide::exit::Exit;
 use crate::guide::report::{Next, Report};
 
 /// The pause between two looks at the deployment or the directory.
@@ -151,7 +151,7 @@ impl<'a> Reporter<'a> {
 
     /// Gives a timeout its next step: the typed command, which goes on from there.
     pub(super) fn with_same_command(&self, failure: Failure) -> Failure {
-        if failure.kind == FailureKind::WaitTimedOut {
+        if failure.kind == Exit::WaitTimedOut {
             return failure.help(command_with(self.console.typed_words(), []));
         }
         failure

@@ -9,10 +9,10 @@ use super::attested::Attested;
 use super::reporter::{Reporter, Turn};
 use super::{Options, here};
 use crate::declare_dead::Quorum;
-use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::failure::exit::{CommandResult, Exit};
+use crate::failure::{Failure, LocalReason};
 use crate::guide::confirm::{Danger, Question, unconfirmed};
 use crate::guide::console::{Console, Output, command_with};
-use crate::guide::exit::{CommandResult, Exit};
 use crate::guide::report::{Next, Place};
 use crate::incarnation::{self, Collect, Exchange, IncarnationPlan, Log, SurvivingHost};
 
@@ -34,7 +34,7 @@ fn read_plan(reporter: &mut Reporter<'_>) -> Option<IncarnationPlan> {
 /// Adds the next step to a failure to ask the coordinators.
 fn advise(mut failure: Failure, config: &Path, collection: &Path) -> Failure {
     // Only full disks give this error, whose advice loses nothing.
-    if failure.kind == FailureKind::NoQuorum {
+    if failure.kind == Exit::NoQuorum {
         return failure;
     }
     failure.message = format!("cannot ask the coordinators: {}", failure.message);
@@ -134,7 +134,7 @@ impl<'a> Survivor<'a> {
         };
         let asked = question.settle(&None, None, console);
         asked.map(drop).map_err(|failure| {
-            if failure.kind != FailureKind::NotConfirmed {
+            if failure.kind != Exit::NotConfirmed {
                 return failure;
             }
             let cause = failure.unconfirmed.as_ref().unwrap_or(&failure.message);

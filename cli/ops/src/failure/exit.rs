@@ -4,44 +4,45 @@ use std::process::ExitCode;
 
 use quorate_proto::error_code::ErrorCode;
 
-use crate::failure::{Failure, FailureKind};
+use crate::failure::Failure;
 
 /// The result of a command.
 pub type CommandResult = Result<Exit, Failure>;
 
 /// A command's exit code. The numbers are part of the interface and never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(u8)]
 pub enum Exit {
     /// Success.
-    Ok,
+    Ok = 0,
     /// A failure that no other code covers.
-    Error,
+    Error = 1,
     /// The command line or an argument is wrong; nothing was sent.
-    Usage,
+    Usage = 2,
     /// A negative answer, or a failed verification.
-    Negative,
+    Negative = 3,
     /// No quorum, no leader or no reachable coordinator; the outcome of a write may be unknown.
-    NoQuorum,
+    NoQuorum = 4,
     /// A budget, cooldown or caller limit; the message says when it is next allowed.
-    RateLimited,
+    RateLimited = 5,
     /// The confirmation is missing; the message names the flag to add.
-    NotConfirmed,
+    NotConfirmed = 6,
     /// A precondition failed: a rule, the slot, an expectation or a closed proposal.
-    Precondition,
+    Precondition = 7,
     /// This identity is not authorised.
-    NotAuthorised,
+    NotAuthorised = 8,
     /// `--wait` timed out; the operation continues.
-    WaitTimedOut,
+    WaitTimedOut = 9,
     /// `status --check`: a cluster is degraded.
-    Degraded,
+    Degraded = 10,
     /// `status --check`: the state of a cluster is unknown.
-    Unknown,
+    Unknown = 11,
     /// `status --check`: a cluster does not serve.
-    NotServing,
+    NotServing = 12,
     /// Ctrl-C.
-    Interrupted,
+    Interrupted = 130,
     /// SIGTERM.
-    Terminated,
+    Terminated = 143,
 }
 
 impl Exit {
@@ -64,25 +65,8 @@ impl Exit {
         Exit::Terminated,
     ];
 
-    /// Returns the number.
     pub const fn code(self) -> u8 {
-        match self {
-            Exit::Ok => 0,
-            Exit::Error => 1,
-            Exit::Usage => 2,
-            Exit::Negative => 3,
-            Exit::NoQuorum => 4,
-            Exit::RateLimited => 5,
-            Exit::NotConfirmed => 6,
-            Exit::Precondition => 7,
-            Exit::NotAuthorised => 8,
-            Exit::WaitTimedOut => 9,
-            Exit::Degraded => 10,
-            Exit::Unknown => 11,
-            Exit::NotServing => 12,
-            Exit::Interrupted => 130,
-            Exit::Terminated => 143,
-        }
+        self as u8
     }
 
     /// Returns the meaning that `help exit-codes` prints.
@@ -109,26 +93,9 @@ impl Exit {
     }
 }
 
-impl From<FailureKind> for Exit {
-    fn from(kind: FailureKind) -> Self {
-        match kind {
-            FailureKind::Error => Exit::Error,
-            FailureKind::Usage => Exit::Usage,
-            FailureKind::Negative => Exit::Negative,
-            FailureKind::NoQuorum => Exit::NoQuorum,
-            FailureKind::RateLimited => Exit::RateLimited,
-            FailureKind::NotConfirmed => Exit::NotConfirmed,
-            FailureKind::Precondition => Exit::Precondition,
-            FailureKind::NotAuthorised => Exit::NotAuthorised,
-            FailureKind::WaitTimedOut => Exit::WaitTimedOut,
-            FailureKind::Interrupted => Exit::Interrupted,
-        }
-    }
-}
-
 impl From<ErrorCode> for Exit {
     fn from(code: ErrorCode) -> Self {
-        FailureKind::from(code.exit()).into()
+        code.exit().into()
     }
 }
 
