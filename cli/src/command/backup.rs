@@ -129,10 +129,10 @@ impl View for BackupView {
                  not need them",
                 self.missing_records
             );
-            paper.line(paper.tone(Tone::Warn, warning));
+            paper.toned(Tone::Warn, warning);
         }
         if self.has_private_key {
-            paper.line(paper.tone(Tone::Warn, "it holds a private TLS key: store it encrypted"));
+            paper.toned(Tone::Warn, "it holds a private TLS key: store it encrypted");
         }
     }
 }
@@ -189,9 +189,7 @@ async fn create(args: CreateArgs, env: &Env) -> CommandResult {
     let summary = backup::create(&env.session()?, &request, &mut progress(env.printer)).await?;
     let view = BackupView::of(&request.out, summary);
     if is_piped {
-        let mut paper = env.printer.aside();
-        view.draw(&mut paper);
-        env.printer.explain_page(paper);
+        env.printer.explain_view(&view);
     } else {
         env.printer.print(&view)?;
     }

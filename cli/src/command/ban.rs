@@ -116,9 +116,7 @@ async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
     // The outcome stands even if this read fails; `status` shows the same.
     let after = guide::reading(&session, &cluster).await.unwrap_or_default();
     if let Some(ban) = in_force(&after, &target).filter(|_| args.guiding.limit().is_some()) {
-        let mut paper = env.printer.aside();
-        ban.draw(&mut paper);
-        env.printer.explain_page(paper);
+        env.printer.explain_view(&ban);
     }
     Ok(exit)
 }

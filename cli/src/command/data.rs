@@ -147,7 +147,7 @@ impl BackupView {
 
 impl View for BackupView {
     fn draw(&self, paper: &mut Paper) {
-        paper.line(paper.tone(Tone::Good, "✔ verified by a test restore"));
+        paper.toned(Tone::Good, "✔ verified by a test restore");
         paper.facts(&[
             ("backup", self.digest.clone()),
             ("member", self.member.clone()),

@@ -39,7 +39,7 @@ impl View for ExitCodes {
         paper.line("");
         let gate =
             "`--dry-run` exits with the code that the real command would return with `--wait`.";
-        paper.line(paper.tone(Tone::Dim, gate));
+        paper.toned(Tone::Dim, gate);
     }
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {

@@ -134,13 +134,9 @@ impl View for InitView {
             draw_recovery_time(recovery, paper);
         }
         for warning in &self.warnings {
-            let text = paper.tone(Tone::Warn, format!("● {warning}"));
-            paper.line(text);
+            paper.toned(Tone::Warn, format!("● {warning}"));
         }
-        paper.heading("Next");
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
-        }
+        paper.steps("Next", &self.next_steps);
     }
 }
 

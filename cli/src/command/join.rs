@@ -94,8 +94,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
 /// Draws warnings, and then the next steps under `heading`.
 fn draw_advice(paper: &mut Paper, warnings: &[String], heading: &str, steps: &[String]) {
     for warning in warnings {
-        let text = paper.tone(Tone::Warn, format!("● {warning}"));
-        paper.line(text);
+        paper.toned(Tone::Warn, format!("● {warning}"));
     }
     paper.heading(heading);
     for step in steps {

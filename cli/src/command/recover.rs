@@ -18,7 +18,6 @@ use crate::args::{Confirmation, Wait};
 use crate::confirm::can_ask;
 use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
-use crate::output::View as _;
 use crate::view::recover::{AbortView, PlanView, Step};
 use crate::view::settlement::attest_plan;
 
@@ -272,9 +271,7 @@ fn sign(
     let signer = Signing { key, abort: &args.abort, survivor_destroyed }.prepare(plan, env)?;
     let view = PlanView::of(plan);
     if args.confirmation.confirm.is_none() {
-        let mut paper = env.printer.aside();
-        view.draw(&mut paper);
-        env.printer.explain_page(paper);
+        env.printer.explain_view(&view);
     } else if let Some(listing) = &plan.report().settlement {
         attest_plan(listing).for_each(|line| env.printer.explain(line));
     }

@@ -19,7 +19,6 @@ use quorate_proto::shell;
 use super::charter::{Submission, signed_by, submit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::output::View as _;
 use crate::view::recover::Step;
 
 /// The sources of a settlement.
@@ -145,9 +144,7 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
     // The coordinators hold no reading of an agent whose key the log lacks.
     let heard = settle::members::review_heard(&survey, &replay, &next);
     if !args.keys.is_empty() {
-        let mut paper = env.printer.aside();
-        listing.draw(&mut paper);
-        env.printer.explain_page(paper);
+        env.printer.explain_view(&listing);
         heard?;
         // An agent's account has no authority, and nobody reads the list before this signature.
         let adds_operator = next.operator.iter().any(|line| !charter.operator.contains(line));

@@ -60,13 +60,9 @@ impl View for RestoreView {
             paper.line(format_args!("  wrote {}", path.display()));
         }
         for path in &self.missing {
-            paper
-                .line(paper.tone(Tone::Warn, format!("  cannot start without {}", path.display())));
+            paper.toned(Tone::Warn, format!("  cannot start without {}", path.display()));
         }
-        paper.heading("Next");
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
-        }
+        paper.steps("Next", &self.next_steps);
     }
 }
 

@@ -30,7 +30,7 @@ impl View for Event<'_> {
         match self.event {
             "chapter" => {
                 paper.line("");
-                paper.line(paper.tone(Tone::Strong, text));
+                paper.toned(Tone::Strong, text);
             }
             "banner" | "summary" | "next" => text.lines().for_each(|line| paper.line(line)),
             "command" => paper.line(format_args!("         $ {text}")),

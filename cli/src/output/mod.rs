@@ -151,9 +151,7 @@ impl Printer {
     /// Standard output could not be written. A closed pipe is not an error.
     pub(crate) fn print<V: View>(&self, view: &V) -> Result<(), Failure> {
         if self.is_nested {
-            let mut paper = self.aside();
-            view.draw(&mut paper);
-            self.explain_page(paper);
+            self.explain_view(view);
             return Ok(());
         }
         let text = match self.format {
@@ -229,6 +227,13 @@ impl Printer {
         if self.explains() {
             to_stderr(&paper.into_text());
         }
+    }
+
+    /// Draws `view` as such a page.
+    pub(crate) fn explain_view<V: View>(&self, view: &V) {
+        let mut paper = self.aside();
+        view.draw(&mut paper);
+        self.explain_page(paper);
     }
 
     fn explains(&self) -> bool {

@@ -76,13 +76,23 @@ impl Paper {
         self.text.push('\n');
     }
 
+    /// Adds one line in `tone`.
+    pub(crate) fn toned(&mut self, tone: Tone, text: impl Display) {
+        self.line(self.tone(tone, text));
+    }
+
+    /// Adds the next steps under `heading`.
+    pub(crate) fn steps(&mut self, heading: &str, steps: &[String]) {
+        self.heading(heading);
+        steps.iter().for_each(|step| self.line(format_args!("  {step}")));
+    }
+
     /// Adds a heading, preceded by an empty line unless the page is empty.
     pub(crate) fn heading(&mut self, text: impl Display) {
         if !self.text.is_empty() {
             self.text.push('\n');
         }
-        let text = self.tone(Tone::Strong, text);
-        self.line(text);
+        self.toned(Tone::Strong, text);
     }
 
     /// Adds aligned facts, one per line. Facts with an empty value are omitted.
@@ -106,8 +116,7 @@ impl Paper {
     /// Adds a table, or `none` if there are no rows.
     pub(crate) fn table(&mut self, header: &[&str], rows: Vec<Vec<String>>) {
         if rows.is_empty() {
-            let none = self.tone(Tone::Dim, "none");
-            self.line(none);
+            self.toned(Tone::Dim, "none");
             return;
         }
         let escaped = |row: Vec<String>| -> Vec<String> {

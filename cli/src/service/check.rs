@@ -23,8 +23,7 @@ impl View for ConfigCheckView<'_> {
     fn draw(&self, paper: &mut Paper) {
         paper.line(format_args!("{}: valid for {}", self.config.display(), self.daemon));
         for warning in &self.warnings {
-            let text = paper.tone(Tone::Warn, format!("● {warning}"));
-            paper.line(text);
+            paper.toned(Tone::Warn, format!("● {warning}"));
         }
     }
 }

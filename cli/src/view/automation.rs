@@ -127,8 +127,7 @@ impl View for ListPausesResponse {
 impl View for SubmitPauseResponse {
     fn draw(&self, paper: &mut Paper) {
         if self.pauses.is_empty() {
-            let running = paper.tone(Tone::Good, "● automation runs");
-            paper.line(running);
+            paper.toned(Tone::Good, "● automation runs");
         } else {
             draw_pauses(paper, &self.pauses, &[]);
         }

@@ -116,8 +116,7 @@ impl View for AmendCharterResponse {
         }
         if !self.ended_proposals.is_empty() {
             let ids: Vec<&str> = self.ended_proposals.iter().map(|id| short(id)).collect();
-            let text = paper.tone(Tone::Warn, format!("ends open proposals: {}", ids.join(" ")));
-            paper.line(text);
+            paper.toned(Tone::Warn, format!("ends open proposals: {}", ids.join(" ")));
         }
     }
 }

@@ -88,10 +88,7 @@ impl View for HostsPage {
         let rows = self.processes.iter().map(row).collect();
         paper.table(&["process", "state", "missing hosts", "permits"], rows);
         if !self.next_steps.is_empty() {
-            paper.heading("Next");
-        }
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
+            paper.steps("Next", &self.next_steps);
         }
     }
 

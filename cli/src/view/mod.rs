@@ -82,8 +82,7 @@ pub(crate) fn read_line(paper: &mut Paper, read: Option<&ReadState>) {
     };
     let (id, applied) = (read.coordinator_id, read.applied_index);
     let text = format!("stale read: coordinator {id}, applied {applied}, {age}");
-    let text = paper.tone(Tone::Warn, text);
-    paper.line(text);
+    paper.toned(Tone::Warn, text);
 }
 
 /// Notes that the facts are too old to determine any state. Agents refresh them while a proposal is
@@ -92,8 +91,7 @@ pub(crate) fn stale_facts(paper: &mut Paper, is_any_known: bool, newest: Option<
     let Some(newest) = newest.filter(|_| !is_any_known) else { return };
     let age = crate::output::time::span(crate::output::time::now_ms().saturating_sub(newest));
     let text = format!("facts are {age} old; agents refresh them once a proposal is open");
-    let text = paper.tone(Tone::Warn, text);
-    paper.line(text);
+    paper.toned(Tone::Warn, text);
 }
 
 /// A message whose page is its JSON, for results that are files.

@@ -96,8 +96,7 @@ impl View for ListNotificationsResponse {
             );
         }
         for (sink, count) in &self.dropped {
-            let text = paper.tone(Tone::Bad, format!("✖ {sink}: {count} were never delivered"));
-            paper.line(text);
+            paper.toned(Tone::Bad, format!("✖ {sink}: {count} were never delivered"));
         }
         if self.notifications.is_empty() {
             paper.line("no notifications");

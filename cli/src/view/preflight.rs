@@ -41,8 +41,7 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
         paper.line(format_args!("{sign} {}: {}", check.name, check.fact));
     }
     for warning in &preflight.warnings {
-        let line = paper.tone(Tone::Warn, format!("warning: {warning}"));
-        paper.line(line);
+        paper.toned(Tone::Warn, format!("warning: {warning}"));
     }
     if preflight.omitted > 0 {
         let omitted = preflight.omitted;

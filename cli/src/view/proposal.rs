@@ -160,11 +160,9 @@ fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined
         ("budgets", budgets.join("; ")),
     ]);
     if assessment.blocks.is_empty() && would_be_declined {
-        let warning = paper.tone(Tone::Warn, "● it could be decided, but its preflight fails now");
-        paper.line(warning);
+        paper.toned(Tone::Warn, "● it could be decided, but its preflight fails now");
     } else if assessment.blocks.is_empty() {
-        let clear = paper.tone(Tone::Good, "✔ it needs only votes");
-        paper.line(clear);
+        paper.toned(Tone::Good, "✔ it needs only votes");
     } else {
         paper.line("blocked by");
         waiting(paper, &assessment.blocks);
@@ -174,9 +172,7 @@ fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined
 impl View for OpenProposalResponse {
     fn draw(&self, paper: &mut Paper) {
         if self.existed {
-            let note =
-                paper.tone(Tone::Warn, "an identical proposal is already open; it is shown here");
-            paper.line(note);
+            paper.toned(Tone::Warn, "an identical proposal is already open; it is shown here");
         }
         if let Some(proposal) = &self.proposal {
             draw(paper, proposal);

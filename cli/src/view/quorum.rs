@@ -53,8 +53,7 @@ impl View for ListCoordinatorsResponse {
         };
         paper.line(text);
         if self.changing {
-            let text = paper.tone(Tone::Warn, "● Raft membership is changing to match the charter");
-            paper.line(text);
+            paper.toned(Tone::Warn, "● Raft membership is changing to match the charter");
         }
     }
 

@@ -55,8 +55,7 @@ pub(super) fn draw_bans(paper: &mut Paper, bans: &[ActiveBan]) {
     for ban in bans {
         let end = ms(ban.until.as_ref())
             .map_or("its end is unknown".to_owned(), |end| format!("it ends {}", paper.time(end)));
-        let text = paper.tone(Tone::Warn, format!("● {}; {end}. To lift it:", ban.summary));
-        paper.line(text);
+        paper.toned(Tone::Warn, format!("● {}; {end}. To lift it:", ban.summary));
         paper.line(format_args!("  {}", ban.command));
     }
 }
@@ -66,8 +65,7 @@ pub(super) fn draw_attention(paper: &mut Paper, cluster: &ClusterReading) {
     for alarm in &cluster.alarms {
         let (tone, sign) =
             if alarm.name == "two-writers" { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
-        let text = paper.tone(tone, format!("{sign} {}", alarm.message));
-        paper.line(text);
+        paper.toned(tone, format!("{sign} {}", alarm.message));
     }
     for bar in &cluster.bars {
         let unless = if bar.has_recovered { ", unless it fails again" } else { "" };

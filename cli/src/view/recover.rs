@@ -52,7 +52,7 @@ fn slots(slots: &[OpenSlot]) -> String {
 
 pub(super) fn warn(paper: &mut Paper, warnings: &[String]) {
     for warning in warnings {
-        paper.line(paper.tone(Tone::Warn, format!("warning: {warning}")));
+        paper.toned(Tone::Warn, format!("warning: {warning}"));
     }
 }
 
@@ -286,7 +286,7 @@ impl View for Verified {
     fn draw(&self, paper: &mut Paper) {
         let trust =
             if self.pinned { "against the pinned charter" } else { "without a pinned charter" };
-        paper.line(paper.tone(Tone::Good, format!("✔ recovered log verified {trust}")));
+        paper.toned(Tone::Good, format!("✔ recovered log verified {trust}"));
         paper.facts(&[
             ("origin", format!("{}, epoch {}", self.origin, self.epoch)),
             ("entries", format!("{}, of which {} were kept", self.size, self.kept)),

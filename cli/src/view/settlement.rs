@@ -46,7 +46,7 @@ pub(super) fn draw_listing(listing: &Listing, is_guided: bool, paper: &mut Paper
         let why =
             if is_guided { wording::without_agent_options(&unknown.why) } else { &unknown.why };
         let text = format!("unknown: agent {}: {why}", unknown.agent);
-        paper.line(paper.tone(Tone::Warn, text));
+        paper.toned(Tone::Warn, text);
     }
     let is_unheard = listing.heard.is_empty() && !listing.unknown.is_empty();
     if is_unheard && is_guided {
@@ -69,7 +69,7 @@ pub(super) fn draw_listing(listing: &Listing, is_guided: bool, paper: &mut Paper
             paper.line(format_args!("  later, says {}: {}", one.by.join(", "), one.remembered));
         }
         for other in &one.outweighed {
-            paper.line(paper.tone(Tone::Warn, format!("  in between, says {other}")));
+            paper.toned(Tone::Warn, format!("  in between, says {other}"));
         }
     }
     if listing.postponed > 0 {
@@ -78,7 +78,7 @@ pub(super) fn draw_listing(listing: &Listing, is_guided: bool, paper: &mut Paper
             listing.postponed,
             settle::COMMAND
         );
-        paper.line(paper.tone(Tone::Warn, text));
+        paper.toned(Tone::Warn, text);
     }
 }
 
@@ -103,7 +103,7 @@ impl View for OpenSettlement {
             "● The restored log lacks changes that these agents have verified: {}",
             self.agents.join(", ")
         );
-        paper.line(paper.tone(Tone::Warn, text));
+        paper.toned(Tone::Warn, text);
         paper.line("Automation is paused, and a stopped member starts only by a permit. Next:");
         paper.line(format_args!("  {}", self.command));
     }

@@ -18,8 +18,7 @@ use crate::output::{Paper, Tone, View};
 
 fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
     for alarm in &status.alarms {
-        let text = paper.tone(Tone::Bad, format!("✖ {}: {}", alarm.name, alarm.message));
-        paper.line(text);
+        paper.toned(Tone::Bad, format!("✖ {}: {}", alarm.name, alarm.message));
     }
     if !status.pauses.is_empty() {
         automation::draw_pauses(paper, &status.pauses, &status.clusters);
@@ -32,8 +31,7 @@ fn draw_unacknowledged(paper: &mut Paper, status: &GetStatusResponse) {
     }
     let count = status.unacknowledged.len();
     let text = format!("● {count} unacknowledged: quorate decision ack DECISION --comment …");
-    let text = paper.tone(Tone::Warn, text);
-    paper.line(text);
+    paper.toned(Tone::Warn, text);
     let rows = status.unacknowledged.iter().map(|one| decision::row(paper, one)).collect();
     paper.table(&decision::HEADER, rows);
     if status.more_unacknowledged {
@@ -90,15 +88,13 @@ fn draw_cluster(
         None => {}
     }
     for one in own {
-        let text = paper.tone(Tone::Warn, format!("● {}. To end that:", one.summary));
-        paper.line(text);
+        paper.toned(Tone::Warn, format!("● {}. To end that:", one.summary));
         paper.line(format_args!("  {}", one.command));
     }
     readings::draw_bans(paper, bans);
     if !cluster.survivor.is_empty() {
         let text = format!("only {} may start alone", cluster.survivor);
-        let text = paper.tone(Tone::Warn, text);
-        paper.line(text);
+        paper.toned(Tone::Warn, text);
     }
     read.into_iter().for_each(|read| readings::draw_attention(paper, read));
     let is_known = |state: i32| state != i32::from(MemberState::Unspecified);
@@ -258,8 +254,7 @@ impl View for StatusPage {
         verdict::draw(paper, &self.readings, (&self.recovery, settle), context);
         if let Some(DueUpgrade { pending, why, command }) = &self.upgrade {
             let (tone, sign) = if *pending { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
-            let text = paper.tone(tone, format!("{sign} {why}. Each operator runs: {command}"));
-            paper.line(text);
+            paper.toned(tone, format!("{sign} {why}. Each operator runs: {command}"));
         }
         draw_status(&self.status, &self.readings, &self.restrictions, &self.conditions, paper);
         // Last, where it stays on the screen above the prompt.

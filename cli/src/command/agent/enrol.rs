@@ -66,10 +66,7 @@ impl View for NewJournal {
             ("instance", self.instance.clone()),
             ("journal", self.journal.display().to_string()),
         ]);
-        paper.heading("Next, as an operator");
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
-        }
+        paper.steps("Next, as an operator", &self.next_steps);
     }
 }
 

@@ -84,8 +84,7 @@ impl View for EvidenceFileView {
             Some(leaf) => format!("✔ {} is closed, leaf {leaf}", self.incident),
             None => format!("✔ the evidence of {} is written and verified", self.incident),
         };
-        let said = paper.tone(Tone::Good, said);
-        paper.line(said);
+        paper.toned(Tone::Good, said);
         paper.facts(&[
             ("file", self.file.display().to_string()),
             ("digest", self.digest.clone()),
@@ -93,10 +92,7 @@ impl View for EvidenceFileView {
             ("without the record of", self.without_records.join(" ")),
         ]);
         crate::view::draw_losses(paper, &self.losses);
-        paper.heading("Next");
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
-        }
+        paper.steps("Next", &self.next_steps);
     }
 }
 

@@ -59,9 +59,7 @@ impl View for OfferView {
 
 /// Prints the settings on standard error.
 pub(super) fn show(offer: &Offer<'_>, env: &Env) {
-    let mut paper = env.printer.aside();
-    OfferView::of(offer, Vec::new()).draw(&mut paper);
-    env.printer.explain_page(paper);
+    env.printer.explain_view(&OfferView::of(offer, Vec::new()));
 }
 
 /// Returns the command that accepts exactly the settings of `offer`.

@@ -77,8 +77,7 @@ impl View for ReplayView {
                 Comparison::Different => (Tone::Bad, "✖ DIFFERENT"),
                 Comparison::OtherSize => (Tone::Warn, "– different size, not comparable"),
             };
-            let text = paper.tone(tone, format!("{word}: {} at size {}", one.with, one.log_size));
-            paper.line(text);
+            paper.toned(tone, format!("{word}: {} at size {}", one.with, one.log_size));
         }
     }
 }

@@ -117,8 +117,7 @@ struct CertificateView {
 
 impl View for CertificateView {
     fn draw(&self, paper: &mut Paper) {
-        let good = paper.tone(Tone::Good, "✔ verified against the pinned charter");
-        paper.line(good);
+        paper.toned(Tone::Good, "✔ verified against the pinned charter");
         paper.facts(&[
             ("decision", format!("token {} of {}", self.token, self.cluster)),
             ("act", format!("{} {}", self.kind, self.target)),
