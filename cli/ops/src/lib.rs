@@ -4,7 +4,7 @@
 //! line, prompts or prints; an operation that reports progress takes a callback, and the guided
 //! commands take a console.
 //!
-//! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
+//! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`],
 //! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`], [`join`], [`proposal`],
 //! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
 
@@ -26,7 +26,6 @@ pub mod hosts;
 pub mod incarnation;
 pub mod join;
 pub mod mailbox;
-pub mod names;
 pub mod permit;
 pub mod proposal;
 pub mod session;

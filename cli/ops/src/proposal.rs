@@ -130,7 +130,7 @@ pub async fn abstentions(proposal: &Proposal, session: &Session) -> Result<Vec<S
         let is_reason =
             fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
         if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {
-            lines.push(format!("{} abstains: {why}", crate::names::last(&fact.agent)));
+            lines.push(format!("{} abstains: {why}", quorate_proto::names::last(&fact.agent)));
         }
     }
     Ok(lines)

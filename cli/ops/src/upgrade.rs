@@ -3,11 +3,11 @@
 use quorate_attest::charter::{Charter, VERSION_RULE, Version};
 use quorate_attest::id::KeyName;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, Fact, GetStatusRequest, GetStatusResponse};
 
 use crate::amendment;
 use crate::failure::Failure;
-use crate::names::last;
 use crate::session::Session;
 
 /// The command that raises the rules.

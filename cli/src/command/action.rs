@@ -7,8 +7,9 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use quorate_ops::guide::confirm::{Danger, Question};
+use quorate_ops::guide::propose::proposer;
 use quorate_ops::proposal::{Draft, open_draft};
 use quorate_ops::signing::sentence;
 use quorate_proto::pb::v1::{
@@ -106,22 +107,19 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
+/// Asks `question`, unless the flags answer it.
+fn settle(question: &Question, submit: &Submission, env: &Env) -> Result<(), Failure> {
+    question.settle(&submit.confirmation.confirm, submit.expect.expect_answering, env).map(drop)
+}
+
 async fn reissue(args: ReissueArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let of = decision::named(&session, &args.decision, args.cluster.as_ref()).await?;
     if !args.submit.mutation.dry_run {
-        let question = Question {
-            danger: Danger::Cluster,
-            cluster: of.cluster.clone(),
-            act: format!("re-issue decision {}/{}", of.cluster, of.number),
-            impact: vec!["executors   unchanged; each resumes from its own journal".to_owned()],
-            answering: None,
-        };
-        question.settle(
-            &args.submit.confirmation.confirm,
-            args.submit.expect.expect_answering,
-            env,
-        )?;
+        let act = format!("re-issue decision {}/{}", of.cluster, of.number);
+        let impact = vec!["executors   unchanged; each resumes from its own journal".to_owned()];
+        let question = Question::new(Danger::Cluster, &of.cluster, act, impact);
+        settle(&question, &args.submit, env)?;
     }
     let cluster = of.cluster.clone();
     let response = session
@@ -147,13 +145,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let charter = session.charter().await?;
     let of = decision::named(&session, &args.decision, args.cluster.as_ref()).await?;
-    let proposer = session.identity.as_ref().map(quorate_platform::identity::Identity::key_name);
-    let proposer = proposer.ok_or_else(|| {
-        Failure::local(
-            LocalReason::ConfigInvalid,
-            "a proposal needs a client identity; add --identity or --context",
-        )
-    })?;
+    let proposer = proposer(&session)?;
     let word = |flag: &str, text: &str| {
         text.parse().map_err(|error| Failure::usage(format!("{flag} {text}: {error}")))
     };
@@ -167,21 +159,13 @@ async fn abandon(args: AbandonArgs, env: &Env) -> CommandResult {
     draft.expires = Some(Duration::from_secs(3_600));
     let statement = open_draft(draft, &charter, proposer)?;
     if !args.submit.mutation.dry_run {
-        let question = Question {
-            danger: Danger::Irreversible,
-            cluster: cluster.to_string(),
-            act: format!("abandon decision {}/{}", of.cluster, of.number),
-            impact: vec![
-                format!("frees       the slot of {}, so another action can start", of.cluster),
-                format!("stopped     {} (attested by you)", args.stopped),
-            ],
-            answering: None,
-        };
-        question.settle(
-            &args.submit.confirmation.confirm,
-            args.submit.expect.expect_answering,
-            env,
-        )?;
+        let act = format!("abandon decision {}/{}", of.cluster, of.number);
+        let impact = vec![
+            format!("frees       the slot of {}, so another action can start", of.cluster),
+            format!("stopped     {} (attested by you)", args.stopped),
+        ];
+        let question = Question::new(Danger::Irreversible, &cluster, act, impact);
+        settle(&question, &args.submit, env)?;
     }
     let response = session
         .client

@@ -182,10 +182,9 @@ async fn create(args: CreateArgs, env: &Env) -> CommandResult {
     if is_piped && std::io::stdout().is_terminal() {
         return Err(Failure::usage("a backup is not written to a terminal; name a file or a pipe"));
     }
-    let mut request = Request::new(args.file);
-    request.pinned = pinned(args.charter, env)?;
-    request.config = args.config;
-    request.with_keys = args.with_keys;
+    let pinned = pinned(args.charter, env)?;
+    let request =
+        Request { out: args.file, pinned, config: args.config, with_keys: args.with_keys };
     let summary = backup::create(&env.session()?, &request, &mut progress(env.printer)).await?;
     let view = BackupView::of(&request.out, summary);
     if is_piped {

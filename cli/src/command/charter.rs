@@ -17,9 +17,9 @@ use quorate_ops::amendment::Review;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::playbook;
 use quorate_ops::guide::confirm::{Danger, Question};
-use quorate_ops::names::short;
 use quorate_ops::signing::Signer;
 use quorate_ops::{amendment, files};
+use quorate_proto::names::short;
 use quorate_proto::pb::v1;
 use quorate_proto::pb::v1::{
     AmendCharterRequest, GetCharterRequest, ListActionsRequest, ListProposalsRequest,
@@ -476,19 +476,16 @@ pub(super) async fn send(
         return Ok(ReviewedResult { result: assessed, review });
     }
     let ended = assessed.ended_proposals.len();
-    let question = Question {
-        danger: Danger::Irreversible,
-        cluster: signed.statement.origin.network.to_string(),
-        act: format!("amending the charter to epoch {}", signed.statement.epoch),
-        impact: [
-            format!("charter     {}", signed.statement.id()),
-            format!("ends        {ended} open proposals"),
-        ]
-        .into_iter()
-        .chain(impact)
-        .collect(),
-        answering: None,
-    };
+    let act = format!("amending the charter to epoch {}", signed.statement.epoch);
+    let impact = [
+        format!("charter     {}", signed.statement.id()),
+        format!("ends        {ended} open proposals"),
+    ]
+    .into_iter()
+    .chain(impact)
+    .collect();
+    let question =
+        Question::new(Danger::Irreversible, &signed.statement.origin.network, act, impact);
     question.settle_for_network(&args.confirmation.confirm, env)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
     Ok(ReviewedResult { result: response, review })

@@ -45,10 +45,9 @@ pub(crate) struct DoctorArgs {
 }
 
 pub(crate) async fn run(args: DoctorArgs, env: &Env) -> CommandResult {
-    let mut request = Request::new(env.options());
-    (request.coordinator_config, request.agent_config) =
-        (args.coordinator_config, args.agent_config);
-    (request.playbooks, request.ignore) = (args.playbooks, args.ignore);
+    let DoctorArgs { coordinator_config, agent_config, playbooks, ignore, strict, all } = args;
+    let options = env.options();
+    let mut request = Request { options, coordinator_config, agent_config, playbooks, ignore };
     // A context may be for another deployment than the one that is installed here.
     let names_daemon = request.coordinator_config.is_some() || request.agent_config.is_some();
     if !names_daemon && env.context()?.endpoints.is_empty() {
@@ -72,9 +71,9 @@ pub(crate) async fn run(args: DoctorArgs, env: &Env) -> CommandResult {
         DoctorVerdict::NotReady if report.quorum == Some(false) => Exit::NoQuorum,
         DoctorVerdict::NotReady => Exit::Negative,
         DoctorVerdict::Unknown => Exit::Error,
-        DoctorVerdict::Degraded if args.strict => Exit::Negative,
+        DoctorVerdict::Degraded if strict => Exit::Negative,
         DoctorVerdict::Degraded | DoctorVerdict::Ready => Exit::Ok,
     };
-    env.printer.print(&DoctorPage { report, shows_passed: args.all })?;
+    env.printer.print(&DoctorPage { report, shows_passed: all })?;
     Ok(exit)
 }

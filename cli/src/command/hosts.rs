@@ -126,13 +126,7 @@ async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
             "If a missing host was recovered alone, this starts a second cluster.".to_owned(),
         );
         let act = "go on without the missing hosts".to_owned();
-        let question = Question {
-            danger: Danger::Cluster,
-            cluster: String::new(),
-            act,
-            impact,
-            answering: None,
-        };
+        let question = Question::new(Danger::Cluster, "", act, impact);
         question.settle(&args.confirmation.confirm, None, env)
     };
     if let Some((origin, nonce)) = args.origin.zip(args.nonce) {

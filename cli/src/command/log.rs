@@ -110,42 +110,26 @@ pub(crate) struct ProveArgs {
 
 /// A kind of leaf to filter by.
 #[derive(Debug, Clone, Copy, ValueEnum)]
+#[repr(i32)]
 pub(crate) enum Kind {
     /// Charters.
-    Charter,
+    Charter = LeafKind::Charter as i32,
     /// Decisions.
-    Decision,
+    Decision = LeafKind::Decision as i32,
     /// Proposals that ended without a decision.
-    Void,
+    Void = LeafKind::Void as i32,
     /// Executors' final reports.
-    Outcome,
+    Outcome = LeafKind::Outcome as i32,
     /// Conflicting signatures.
-    Evidence,
+    Evidence = LeafKind::Evidence as i32,
     /// Overrides.
-    Override,
+    Override = LeafKind::Override as i32,
     /// Pauses and resumes.
-    Pause,
+    Pause = LeafKind::Pause as i32,
     /// Operators' acts.
-    Act,
+    Act = LeafKind::Act as i32,
     /// New incarnations.
-    Incarnation,
-}
-
-impl Kind {
-    fn wire(self) -> i32 {
-        match self {
-            Kind::Charter => LeafKind::Charter,
-            Kind::Decision => LeafKind::Decision,
-            Kind::Void => LeafKind::Void,
-            Kind::Outcome => LeafKind::Outcome,
-            Kind::Evidence => LeafKind::Evidence,
-            Kind::Override => LeafKind::Override,
-            Kind::Pause => LeafKind::Pause,
-            Kind::Act => LeafKind::Act,
-            Kind::Incarnation => LeafKind::Incarnation,
-        }
-        .into()
-    }
+    Incarnation = LeafKind::Incarnation as i32,
 }
 
 /// Returns the path of the pinned charter: the given one, or else the context's.
@@ -190,7 +174,7 @@ async fn entries(args: &EntriesArgs, env: &Env) -> CommandResult {
     let request = ListLeavesRequest {
         from_index: args.from,
         cluster: cluster.clone(),
-        kinds: args.kinds.iter().map(|kind| kind.wire()).collect(),
+        kinds: args.kinds.iter().map(|kind| *kind as i32).collect(),
         consistency: session.consistency,
         view: View::Basic.into(),
         ..ListLeavesRequest::default()

@@ -145,19 +145,6 @@ pub(crate) struct DeclareArgs {
     disk: Vec<String>,
 }
 
-impl DeclareArgs {
-    fn options(&self) -> DeclareOptions {
-        let mut options = DeclareOptions::default();
-        Self {
-            survivor: options.survivor,
-            dead: options.dead,
-            fenced: options.fenced,
-            disk: options.disk,
-        } = self.clone();
-        options
-    }
-}
-
 /// The word that stands for `readmit` with `method join`.
 const REJOIN: &str = "rejoin";
 
@@ -230,6 +217,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
 
 async fn create(args: CreateArgs, env: &Env) -> CommandResult {
     let RejoinArgs { host, directory, join } = args.rejoin;
+    let DeclareArgs { survivor, dead, fenced, disk } = args.declare;
     let intent = Intent {
         kind: args.kind,
         target: args.target,
@@ -242,7 +230,7 @@ async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         expires: args.expires,
         accept_loss: args.accept_loss,
         approve: args.approve,
-        declare: args.declare.options(),
+        declare: DeclareOptions { survivor, dead, fenced, disk },
         rejoin: Rejoin { host, directory, join },
         rung: Rung { playbook: args.rung.playbook, pinned: None, step: args.rung.step },
     };

@@ -33,7 +33,7 @@ pub(crate) use tally::tally_lines;
 pub(crate) use quorate_attest::hex;
 pub(crate) use quorate_ops::clock::timestamp_ms as ms;
 pub(crate) use quorate_ops::guide::tally::{next_votes, progress};
-pub(crate) use quorate_ops::names::{last, short};
+pub(crate) use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::ReadState;
 use quorate_proto::wkt::{Duration, Timestamp};
 

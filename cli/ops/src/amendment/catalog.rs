@@ -4,8 +4,7 @@ use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, ENFORCER_ROLE, ROLE_RULE_
 use quorate_attest::id::{ClusterId, Digest, MemberId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::Scope;
-
-use crate::names::last;
+use quorate_proto::names::last;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Syntax {

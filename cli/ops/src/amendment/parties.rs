@@ -5,10 +5,10 @@ use quorate_attest::id::Domain;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
+use quorate_proto::names::last;
 
 use super::review::Review;
 use crate::failure::Failure;
-use crate::names::last;
 
 /// Says what each party owns, and how many dishonest parties the charter tolerates.
 pub fn describe_parties(charter: &Charter) -> Vec<String> {

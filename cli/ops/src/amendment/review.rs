@@ -6,11 +6,11 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Class;
 use quorate_node::playbook::Playbook;
+use quorate_proto::names::last;
 use serde::Serialize;
 
 use super::risk::{Risk, RiskKind, risks};
 use super::{parties, rules, settings, watched};
-use crate::names::last;
 
 /// One value that differs between two charters.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -34,13 +34,6 @@ pub struct Request {
     pub with_keys: bool,
 }
 
-impl Request {
-    /// Returns a request for the log and its records only.
-    pub fn new(out: PathBuf) -> Self {
-        Self { out, pinned: None, config: None, with_keys: false }
-    }
-}
-
 /// Backs up the log as of its latest certified head. The file appears only once it is verified.
 ///
 /// # Errors

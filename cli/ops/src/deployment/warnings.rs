@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::charter::{CharterWarning, Missing};
-
-use crate::names::last;
+use quorate_proto::names::last;
 
 const OPERATORS: &str = "add another operator (`init --operators`) to avoid this";
 const MEMBERS: &str = "add another member with an agent (`init --members`) to avoid this";

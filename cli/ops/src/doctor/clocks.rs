@@ -2,10 +2,10 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::Span;
+use quorate_proto::names::last;
 
 use super::report::{Findings, Outcome};
 use super::survey::{CoordinatorSurvey, Offset, millis};
-use crate::names::last;
 
 const FIX: &str = "synchronise that host's clock with NTP";
 

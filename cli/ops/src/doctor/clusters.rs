@@ -6,6 +6,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Cause, ClusterReadings};
 use quorate_attest::shell;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
 };
@@ -16,7 +17,6 @@ use super::readings;
 use super::report::{Findings, Outcome};
 use super::survey::{CoordinatorSurvey, INSPECTION_MAX, members};
 use crate::advice::{Action, examine, read};
-use crate::names::last;
 use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.

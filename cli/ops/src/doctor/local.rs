@@ -8,12 +8,12 @@ use quorate_node::Agent;
 use quorate_platform::file;
 use quorate_platform::identity::Role;
 use quorate_proto::inspection;
+use quorate_proto::names::last;
 
 use super::Request;
 use super::report::{Findings, Outcome};
 use super::survey::CoordinatorSurvey;
 use crate::failure::{Failure, chain};
-use crate::names::last;
 use crate::session::{Context, Options};
 use crate::signing::Signer;
 use crate::tls;

@@ -43,14 +43,6 @@ pub struct Request {
     pub ignore: Vec<String>,
 }
 
-impl Request {
-    /// Returns the request that checks a deployment from a client.
-    pub fn new(options: Options) -> Self {
-        let (playbooks, ignore) = Default::default();
-        Self { options, coordinator_config: None, agent_config: None, playbooks, ignore }
-    }
-}
-
 /// Runs every check. A fault of the deployment is a finding, not an error.
 ///
 /// # Errors

@@ -2,13 +2,13 @@
 
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
 use quorate_proto::planner::is_idle;
 
 use super::clusters::is_in_service;
 use super::report::{Findings, Outcome};
 use super::survey::CoordinatorSurvey;
-use crate::names::last;
 
 const UNCHECKED: &str = "so floors use the probe, and outcomes are not checked against the cluster";
 

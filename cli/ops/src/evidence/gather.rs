@@ -37,13 +37,6 @@ pub struct Wanted {
     pub signed_off: Option<KeyName>,
 }
 
-impl Wanted {
-    /// Asks for an incident whose records the coordinators all hold.
-    pub fn new(cluster: ClusterId, incident: IncidentId) -> Self {
-        Self { cluster, incident, records: Vec::new(), without: Vec::new(), signed_off: None }
-    }
-}
-
 /// Collects the evidence. This process verifies every leaf in it.
 ///
 /// # Errors
@@ -214,7 +207,7 @@ impl<'w> Records<'w> {
 
 /// Builds the failure for a missing record, with its path on the agent's host and the next step.
 fn missing(report: &Report, why: Option<String>) -> Failure {
-    let agent = crate::names::last(report.agent.as_str());
+    let agent = quorate_proto::names::last(report.agent.as_str());
     let token = format!("{}.{}", report.origin.incarnation, report.number);
     let why = why.map_or_else(String::new, |why| format!(" ({why})"));
     let path = format!("evidence/{}/{}-*.json", report.cluster, report.number);

@@ -7,6 +7,8 @@
 //!   on the current state; or `--confirm=CLUSTER --expect-answering N`, which the server checks
 //!   atomically
 
+use std::fmt::Display;
+
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
@@ -47,6 +49,11 @@ pub struct Question {
 }
 
 impl Question {
+    /// Creates a prompt that does not ask for the number of answering members.
+    pub fn new(danger: Danger, cluster: impl Display, act: String, impact: Vec<String>) -> Self {
+        Self { danger, cluster: cluster.to_string(), act, impact, answering: None }
+    }
+
     /// Prompts, or takes the answer from the flags. Returns the number of answering members that
     /// the operator expects, for the server to check.
     ///

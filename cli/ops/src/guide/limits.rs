@@ -7,11 +7,11 @@ use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
+use quorate_proto::names::short;
 use quorate_proto::pb::v1 as pb;
 
 use super::intent::{parse_param, typed_param};
 use crate::failure::Failure;
-use crate::names::short;
 
 /// The conditions that a proposal must meet to get the caller's vote. The default has none.
 #[derive(Debug, Clone, Default)]

@@ -12,6 +12,7 @@ use quorate_attest::shell;
 use quorate_attest::text::Statement;
 use quorate_node::adapters::carrier_of;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{
     self as pb, Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
 };
@@ -28,7 +29,6 @@ use super::vote::{approve_own, ask_for_votes, resume};
 use crate::advice::read;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::failure::{Failure, LocalReason};
-use crate::names::last;
 use crate::proposal::declare::add_default_method;
 use crate::proposal::preflight::{DryRun, limits_loss};
 use crate::proposal::{Draft, executors, former, open_draft, step};

@@ -53,13 +53,8 @@ pub fn check_unread(
 
 /// Builds the prompt before a signature, which the operator confirms with `name`.
 pub fn question(plan: &IncarnationPlan, impact: Vec<String>, name: String) -> Question {
-    Question {
-        danger: Danger::Irreversible,
-        cluster: name,
-        act: format!("replacing the coordinators of {}", plan.charter().origin.network),
-        impact,
-        answering: None,
-    }
+    let act = format!("replacing the coordinators of {}", plan.charter().origin.network);
+    Question::new(Danger::Irreversible, name, act, impact)
 }
 
 /// An operator's key that may sign a plan.

@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::shell;
+use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
-
-use crate::names::{last, short};
 
 /// Returns whether the proposal still takes votes.
 pub fn is_undecided(proposal: &Proposal) -> bool {

@@ -9,6 +9,7 @@ use quorate_attest::vote::{Veto, Vote, VoteChoice};
 use quorate_node::voter::vote::GuardError;
 use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, SubmitVoteRequest};
 
 use super::confirm::{Danger, Question, confirm_ungated, danger_of, warn_of_attestations};
@@ -18,7 +19,6 @@ use super::submission::Submission;
 use super::tally::{is_undecided, next_votes};
 use crate::failure::exit::{CommandResult, Exit};
 use crate::failure::{Failure, LocalReason};
-use crate::names::{last, short};
 use crate::proposal::{check_time_to_live, fetch, former, resolve, successor};
 use crate::session::Session;
 use crate::signing::Signer;
@@ -136,13 +136,9 @@ fn confirm(
         return Ok(());
     }
     warn_of_attestations(statement, console);
-    let question = Question {
-        danger,
-        cluster: statement.cluster.to_string(),
-        act: format!("approve {} {}", statement.kind, statement.target),
-        impact: vec![format!("reason      {}", statement.reason.to_text())],
-        answering: None,
-    };
+    let act = format!("approve {} {}", statement.kind, statement.target);
+    let impact = vec![format!("reason      {}", statement.reason.to_text())];
+    let question = Question::new(danger, &statement.cluster, act, impact);
     let staying = former::staying_off(statement);
     question.check_staying_off(&staying, stays_off, &submit.confirm, console.can_ask())?;
     question.settle(&submit.confirm, submit.expect.answering, console).map(drop)

@@ -20,12 +20,12 @@ use quorate_coordinator::storage::{
 use quorate_node::Config as AgentConfig;
 use quorate_node::gate::GateState;
 use quorate_platform::file;
+use quorate_proto::names::last;
 
 use super::collection::{self, Collection, Log, LostLeaf};
 use super::host::{Host, refused};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::{self, AGENT_CONFIG};
-use crate::names::last;
 
 /// The time that a running coordinator gets to notice its suspension and close its store.
 const RELEASED_WITHIN: Duration = Duration::from_secs(60);

@@ -10,13 +10,13 @@ use quorate_coordinator::Config;
 use quorate_coordinator::storage::{recovered, suspension};
 use quorate_coordinator::tasks::suspension::{AgentReports, RecoverySteps};
 use quorate_proto::boot_wait::{HostFile, HostState};
+use quorate_proto::names::last;
 
 use super::collection::{self, Collection};
 use super::host::{Host, refused};
 use super::plan_file::IncarnationPlan;
 use super::{abort, apply, collect};
 use crate::failure::Failure;
-use crate::names::last;
 
 /// The steps of one ordered suspension.
 #[derive(Debug)]

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use quorate_attest::id::KeyName;
 use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{Action, AgentState, ClusterStatus, GetStatusRequest};
 
 use super::host::refused;
 use super::plan_file::IncarnationPlan;
 use super::survivors::Fate;
 use crate::failure::Failure;
-use crate::names::last;
 use crate::proposal::bundle::Bundle;
 use crate::session::Session;
 

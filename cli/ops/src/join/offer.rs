@@ -16,6 +16,7 @@ use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::TextWriter;
 use quorate_platform::identity::Role;
+use quorate_proto::names::last;
 
 use super::accept::{Accepted, Folder, complete, damaged};
 use super::draft::listed;
@@ -25,7 +26,6 @@ use super::party_folder::{OwnAuthority, check_party};
 use super::{own_settings, signed_grant};
 use crate::amendment::describe_parties;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::names::last;
 use crate::{files, tls};
 
 /// A grant that is checked against this host's keys.

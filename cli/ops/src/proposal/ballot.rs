@@ -9,6 +9,7 @@ use quorate_attest::text::Statement;
 use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::voter::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{OpenProposalRequest, ProposalState, SubmitVoteRequest};
 use quorate_proto::shell;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use super::fetch;
 use crate::clock;
 use crate::failure::Failure;
-use crate::names::last;
 use crate::session::Session;
 use crate::signing::Signer;
 

@@ -14,13 +14,13 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_proto::client::{CallError, Route};
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::{AgentState, RunPreflightRequest};
 use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::names::last;
 use crate::session::Session;
 
 /// The interval between two requests for the results.

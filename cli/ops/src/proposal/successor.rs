@@ -8,10 +8,10 @@ use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::short;
 use quorate_proto::pb::v1::{GetLeafRequest, ProposalState, View};
 
 use crate::failure::Failure;
-use crate::names::short;
 use crate::session::Session;
 
 /// A proposal's successor, and the override that it adds.

@@ -5,11 +5,11 @@ use quorate_attest::export::Root;
 use quorate_attest::id::Origin;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_node::log::trust::{Accounts, Replay};
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::GetStatusResponse;
 
 use super::{AgentSurvey, Listing};
 use crate::failure::{Failure, chain};
-use crate::names::last;
 use crate::session::Session;
 use crate::{amendment, audit};
 

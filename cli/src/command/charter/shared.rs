@@ -13,8 +13,8 @@ use quorate_ops::failure::Failure;
 use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::join::check_successor;
 use quorate_ops::mailbox::Mailboxes;
-use quorate_ops::names::last;
 use quorate_ops::signing::Signer;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::AmendCharterResponse;
 
 use super::{Submission, base, review, send};
@@ -97,13 +97,9 @@ pub(super) async fn advance(
     }
     let settles = next.settlement().is_some_and(|it| !it.entries.is_empty());
     let impact = ["ends        all open proposals"].into_iter();
-    let question = Question {
-        danger: Danger::Irreversible,
-        cluster: old.origin.network.to_string(),
-        act: format!("signing epoch {}", next.epoch),
-        impact: impact.chain(settles.then_some(ATTEST_ONE_WRITER)).map(str::to_owned).collect(),
-        answering: None,
-    };
+    let act = format!("signing epoch {}", next.epoch);
+    let impact = impact.chain(settles.then_some(ATTEST_ONE_WRITER)).map(str::to_owned).collect();
+    let question = Question::new(Danger::Irreversible, &old.origin.network, act, impact);
     question.settle_for_network(&args.confirmation.confirm, env)?;
     for key in keys.iter().map(|key| Some(key.as_path())).chain(keys.is_empty().then_some(None)) {
         lines.extend(Signer::of(key, &env.context()?)?.sign(next.clone())?.lines);

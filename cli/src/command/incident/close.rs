@@ -111,10 +111,13 @@ async fn gathered(
 ) -> Result<IncidentEvidence, Failure> {
     let charter = session.charter().await?;
     let cluster = session.cluster(args.cluster.as_ref(), &charter)?;
-    let mut wanted = Wanted::new(cluster.clone(), args.incident.clone());
-    wanted.records = args.records.clone();
-    wanted.without = args.without.clone();
-    wanted.signed_off = signer.map(|signer| signer.name().clone());
+    let wanted = Wanted {
+        cluster: cluster.clone(),
+        incident: args.incident.clone(),
+        records: args.records.clone(),
+        without: args.without.clone(),
+        signed_off: signer.map(|signer| signer.name().clone()),
+    };
     let (file, known) = gather(session, &wanted).await?;
     let place = || default_path(cluster.as_str(), args.incident.as_str());
     let path = args.out.clone().unwrap_or_else(place);

@@ -32,40 +32,24 @@ pub(crate) struct ListArgs {
 
 /// A state to filter by.
 #[derive(Debug, Clone, Copy, ValueEnum)]
+#[repr(i32)]
 enum State {
-    Open,
-    Approved,
-    Decided,
-    Rejected,
-    Vetoed,
-    Withdrawn,
-    Expired,
-    Superseded,
-    EpochEnded,
-}
-
-impl State {
-    fn wire(self) -> i32 {
-        match self {
-            State::Open => ProposalState::Open,
-            State::Approved => ProposalState::Approved,
-            State::Decided => ProposalState::Decided,
-            State::Rejected => ProposalState::Rejected,
-            State::Vetoed => ProposalState::Vetoed,
-            State::Withdrawn => ProposalState::Withdrawn,
-            State::Expired => ProposalState::Expired,
-            State::Superseded => ProposalState::Superseded,
-            State::EpochEnded => ProposalState::EpochEnded,
-        }
-        .into()
-    }
+    Open = ProposalState::Open as i32,
+    Approved = ProposalState::Approved as i32,
+    Decided = ProposalState::Decided as i32,
+    Rejected = ProposalState::Rejected as i32,
+    Vetoed = ProposalState::Vetoed as i32,
+    Withdrawn = ProposalState::Withdrawn as i32,
+    Expired = ProposalState::Expired as i32,
+    Superseded = ProposalState::Superseded as i32,
+    EpochEnded = ProposalState::EpochEnded as i32,
 }
 
 pub(super) async fn run(args: &ListArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let request = ListProposalsRequest {
         cluster: args.cluster.as_ref().map(ToString::to_string).unwrap_or_default(),
-        states: args.states.iter().map(|state| state.wire()).collect(),
+        states: args.states.iter().map(|state| *state as i32).collect(),
         kind: args.kind.clone().unwrap_or_default(),
         target: args.target.clone().unwrap_or_default(),
         consistency: session.consistency,

@@ -5,6 +5,7 @@ use quorate_attest::{
     preflight::{Extent, Loss},
     shell,
 };
+use quorate_proto::names::{last, short};
 use quorate_proto::{
     cost::Cost,
     pb::v1::{self as pb, ActionClass, AgentState, DecisionState, ProposalState, ValidatorRole},
@@ -14,7 +15,7 @@ use super::{
     Options,
     frame::Frame,
     verifier::Finding,
-    widgets::{Badge, Chip, Command, Facts, Time, Tone, last, lasts, short, word},
+    widgets::{Badge, Chip, Command, Facts, Time, Tone, lasts, word},
 };
 
 pub(super) fn badge(decision: &pb::Decision, frame: &Frame) -> Badge {

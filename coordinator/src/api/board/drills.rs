@@ -3,6 +3,7 @@
 use askama::Template;
 use axum::extract::State;
 use quorate_attest::{agent_statement::Observe, drill::Standing, shell, signed::Signed};
+use quorate_proto::names::last;
 use quorate_proto::pb::v1 as pb;
 
 use super::{
@@ -10,7 +11,7 @@ use super::{
     error::{Page, render},
     frame::Frame,
     source::PAGE_MAX,
-    widgets::{Chip, Command, Facts, Tone, last, span},
+    widgets::{Chip, Command, Facts, Tone, span},
 };
 
 #[derive(Template)]

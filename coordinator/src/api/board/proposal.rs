@@ -3,6 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use axum::extract::{Path, State};
 use quorate_attest::{leaf::Leaf, shell};
+use quorate_proto::names::{last, short};
 use quorate_proto::{pb::v1 as pb, wkt::Timestamp};
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
     error::{Page, PageError, render},
     frame::Frame,
     timeline::Timeline,
-    widgets::{Command, Facts, last, lasts, short, word},
+    widgets::{Command, Facts, lasts, word},
 };
 
 #[derive(Template)]

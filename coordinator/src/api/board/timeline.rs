@@ -1,12 +1,13 @@
 //! The steps from a proposal to its acknowledged outcome, with the time between them.
 
 use askama::{Template, filters::HtmlSafe};
+use quorate_proto::names::last;
 use quorate_proto::{pb::v1 as pb, wkt::Timestamp};
 
 use super::{
     cards::outcome,
     frame::Frame,
-    widgets::{Time, Tone, last, lasts, span, word},
+    widgets::{Time, Tone, lasts, span, word},
 };
 
 /// A list of steps, in the order in which they were added.

@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 use quorate_attest::log_time::LogTime;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::wkt::{Duration, Timestamp};
 
@@ -170,20 +171,9 @@ impl Badge {
 
 impl HtmlSafe for Badge {}
 
-/// Returns the last part of a key name, such as `ana`.
-pub(super) fn last(name: &str) -> &str {
-    name.rsplit('/').next().unwrap_or(name)
-}
-
 /// Joins the last parts of key names.
 pub(super) fn lasts<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
     names.into_iter().map(|name| last(name)).collect::<Vec<_>>().join(", ")
-}
-
-/// Returns the first twelve digits of a digest, which every command accepts.
-pub(super) fn short(id: &str) -> &str {
-    let hex = id.strip_prefix("sha256:").unwrap_or(id);
-    hex.get(..12).unwrap_or(hex)
 }
 
 /// Turns the name of a protobuf value, such as `PROPOSAL_STATE_EPOCH_ENDED`, into `epoch ended`.

@@ -11,6 +11,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_proto::client::grant_topic;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::ProposalState;
 use quorate_proto::planner::Agenda;
 
@@ -22,7 +23,6 @@ use crate::failure::Failure;
 use crate::failure::exit::Exit;
 use crate::guide::report::{Next, Place};
 use crate::join::{self, Request, RequestLine, Standing, fetch, materials, signed_grant};
-use crate::names::last;
 use crate::signing::Signer;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);

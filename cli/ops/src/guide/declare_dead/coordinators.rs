@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::remediation::Kind;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{ListProposalsRequest, ProposalState, RecoveryStage};
 use quorate_proto::planner::Agenda;
 
@@ -23,7 +24,6 @@ use crate::guide::recovery_plan::{self, Signing};
 use crate::guide::report::{Next, Place};
 use crate::incarnation::{Exchange, IncarnationPlan};
 use crate::mailbox::Mailboxes;
-use crate::names::last;
 use crate::proposal;
 
 /// Returns whether the log of `charter` has gone beyond the point at which `plan` could take effect.

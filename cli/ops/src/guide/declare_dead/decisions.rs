@@ -8,6 +8,7 @@ use quorate_attest::proposal::Proposal as Text;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::cost::Cost;
+use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Preflight, Proposal, ProposalState};
 use quorate_proto::planner::{
     Agenda, ClusterState, Declare, Member, Operation, PlannedStep, StopEvidence,
@@ -31,7 +32,6 @@ use crate::guide::report::{Next, Place};
 use crate::guide::submission::Submission;
 use crate::guide::tally::{missing_operators, operators_needed};
 use crate::guide::vote::{approve, approve_after, withdraw};
-use crate::names::{last, short};
 use crate::proposal::{fetch, former};
 use crate::signing::{Signer, sentence};
 
@@ -230,13 +230,8 @@ impl Guide<'_> {
         saved: Option<u64>,
     ) -> Result<Attested, Failure> {
         self.show_declaration(charter, text, preflights);
-        let question = Question {
-            danger: Danger::Irreversible,
-            cluster: text.cluster.to_string(),
-            act: format!("{} {}", text.kind, text.target),
-            impact: Vec::new(),
-            answering: None,
-        };
+        let act = format!("{} {}", text.kind, text.target);
+        let question = Question::new(Danger::Irreversible, &text.cluster, act, Vec::new());
         let hosts = Attested::by_approving(text);
         let cost = Cost::of(text, preflights, now_ms());
         self.agree(hosts.clone(), saved, &question)

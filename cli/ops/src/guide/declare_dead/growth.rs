@@ -13,6 +13,7 @@ use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_platform::file::{self, Replace};
 use quorate_proto::client::Endpoint;
+use quorate_proto::names::last;
 use quorate_proto::planner::{Agenda, Operation};
 
 use super::attested::Attested;
@@ -30,7 +31,6 @@ use crate::guide::intent::Intent;
 use crate::guide::propose::proposer;
 use crate::guide::report::{Next, Place, Placeholders};
 use crate::join::{self, Draft, Grant, NamedHost, Query, Request, Standing};
-use crate::names::last;
 use crate::proposal::preflight::DryRun;
 use crate::proposal::{executors, open_draft};
 use crate::signing::Signer;
@@ -330,16 +330,10 @@ impl Guide<'_> {
         } else {
             "that each new host has printed the fingerprint of its request, as shown above"
         };
-        let mut question = Question {
-            danger: Danger::Irreversible,
-            cluster: self.cluster.to_string(),
-            act: format!("adding the new hosts in epoch {}", new.epoch),
-            impact: vec![
-                "ends        all open proposals".to_owned(),
-                format!("check       {check}"),
-            ],
-            answering: None,
-        };
+        let act = format!("adding the new hosts in epoch {}", new.epoch);
+        let impact =
+            vec!["ends        all open proposals".to_owned(), format!("check       {check}")];
+        let mut question = Question::new(Danger::Irreversible, &self.cluster, act, impact);
         let (mut confirm, is_online) =
             (self.attest(&Attested::NONE)?, self.memory.growth.is_online);
         if is_online {

@@ -29,6 +29,7 @@ use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_platform::identity::Role;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::names::last;
 use quorate_proto::planner::{Agenda, ClusterState, Renderer};
 use tokio::time::Instant;
 
@@ -48,7 +49,6 @@ use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
 use crate::incarnation::IncarnationPlan;
 use crate::join::{Cluster, Grant, MemberName, Query, Request, Standing};
-use crate::names::last;
 use crate::session::Session;
 
 /// The time for which a failure that usually passes, such as an election, is tried again.

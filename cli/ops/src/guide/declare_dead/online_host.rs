@@ -8,6 +8,7 @@ use std::path::Path;
 use quorate_attest::id::Digest;
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Role;
+use quorate_proto::names::last;
 
 use super::attested::Attested;
 use super::reporter::{Reporter, Turn};
@@ -21,7 +22,6 @@ use crate::guide::console::Console;
 use crate::guide::report::{Next, Place};
 use crate::join::signed_grant::{self, Verified};
 use crate::join::{self, Grant, MemberName, RequestLine, fetch, launch, sinks};
-use crate::names::last;
 
 pub(super) struct NewHost<'a> {
     pub(super) agent: &'a (MemberName, Option<HostPort>),
@@ -218,13 +218,8 @@ impl NewHost<'_> {
     }
 
     fn ask(&self, act: &str) -> Result<(), Failure> {
-        let question = Question {
-            danger: Danger::Local,
-            cluster: self.args.cluster.as_ref().map(ToString::to_string).unwrap_or_default(),
-            act: act.to_owned(),
-            impact: Vec::new(),
-            answering: None,
-        };
+        let cluster = self.args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
+        let question = Question::new(Danger::Local, cluster, act.to_owned(), Vec::new());
         question.settle(&self.args.confirm, None, self.console).map(drop)
     }
 }

@@ -9,6 +9,7 @@ use quorate_attest::host_order::HostOrder;
 use quorate_attest::incarnation::{Abort, Suspension};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::RecoveryStage::{self, Alone, Collected, Collecting, InQuorum};
 
 use super::Guide;
@@ -23,7 +24,6 @@ use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
 use crate::incarnation::{Exchange, Fetched, IncarnationPlan, Log, collection_name, remote};
 use crate::mailbox::Mailboxes;
-use crate::names::last;
 use crate::session::Session;
 use crate::signing::Signer;
 

@@ -89,6 +89,16 @@ impl<'a> Reporter<'a> {
         self.since = Instant::now();
     }
 
+    fn print(
+        &self,
+        (stage, summary): (&'static str, String),
+        next: Vec<Next>,
+        waits: bool,
+    ) -> Result<(), Failure> {
+        let cluster = self.cluster.as_ref().map(ToString::to_string);
+        self.console.print(Output::Report(&Report { cluster, stage, summary, waits, next }))
+    }
+
     /// Prints the last report.
     pub(super) fn end(
         &mut self,
@@ -96,14 +106,7 @@ impl<'a> Reporter<'a> {
         next: Vec<Next>,
         exit: Exit,
     ) -> Result<Turn, Failure> {
-        let cluster = self.cluster.as_ref().map(ToString::to_string);
-        self.console.print(Output::Report(&Report {
-            cluster,
-            stage,
-            summary,
-            waits: false,
-            next,
-        }))?;
+        self.print((stage, summary), next, false)?;
         Ok(Turn::End(exit))
     }
 
@@ -119,14 +122,7 @@ impl<'a> Reporter<'a> {
         }
         let shown = Some((stage, next.iter().map(|it| it.command.clone()).collect::<Vec<_>>()));
         if self.shown != shown {
-            let cluster = self.cluster.as_ref().map(ToString::to_string);
-            self.console.print(Output::Report(&Report {
-                cluster,
-                stage,
-                summary,
-                waits: true,
-                next,
-            }))?;
+            self.print((stage, summary), next, true)?;
             self.shown = shown;
             self.restart();
         }

@@ -7,6 +7,7 @@ use quorate_attest::preflight::FALLEN_CHECK;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
 use quorate_proto::cost::Cost;
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::Preflight;
 
 use super::Guide;
@@ -17,7 +18,6 @@ use crate::files;
 use crate::guide::console::{Aside, Output};
 use crate::guide::preflight;
 use crate::incarnation::IncarnationPlan;
-use crate::names::last;
 
 /// The parameters that the screen states in other words, or by which a signer gives nothing up.
 const TOLD: [&str; 11] = [

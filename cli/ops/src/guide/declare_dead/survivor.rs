@@ -125,13 +125,9 @@ impl<'a> Survivor<'a> {
         console.explain(START_THEM);
         let impact = "A suspended host cosigns nothing and starts no member, until the operators' \
                       plan is applied or you run `quorate recover abort`.";
-        let question = Question {
-            danger: Danger::Cluster,
-            cluster: String::new(),
-            act: format!("suspend the host of coordinator {}", self.host.id()),
-            impact: vec![impact.to_owned()],
-            answering: None,
-        };
+        let act = format!("suspend the host of coordinator {}", self.host.id());
+        let impact = vec![impact.to_owned()];
+        let question = Question::new(Danger::Cluster, "", act, impact);
         let asked = question.settle(&None, None, console);
         asked.map(drop).map_err(|failure| {
             if failure.kind != Exit::NotConfirmed {

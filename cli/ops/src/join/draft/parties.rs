@@ -4,11 +4,11 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Domain, MemberId};
 use quorate_platform::identity::Role;
 use quorate_platform::tls::authority_digest;
+use quorate_proto::names::last;
 
 use super::listed;
 use crate::failure::Failure;
 use crate::join::request::{PartyRole, Request};
-use crate::names::last;
 use crate::tls;
 
 /// Returns whether the requests of a first charter found parties, and a sentence that says why.
