@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use quorate_attest::{charter::Charter, history::verify_amendment, signed::Signed};
-use quorate_platform::{blocking, pace};
+use quorate_platform::pace;
 use quorate_proto::{
     error_code::ErrorCode,
     pb::raft::v1::{PresentRequest, PresentResponse, amendments_server::Amendments},
@@ -20,7 +20,7 @@ use quorate_proto::{
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::Context;
+use super::{Context, off_runtime};
 use crate::replica::verify;
 use crate::{
     replica::{
@@ -137,14 +137,14 @@ async fn introduce(peer: u64, handle: &Handle) -> Option<Duration> {
 /// replica may need the peer's vote before it applies anything.
 async fn present_all(peer: u64, handle: &Handle, epoch: u64) -> Result<(), Status> {
     let leaves = handle.leaves().stored();
-    let read = blocking::run(move || {
+    let notes = off_runtime(move || {
         let mut notes = Vec::new();
         catalog::each_charter(&leaves?, 0, |signed| {
             notes.extend((signed.statement.epoch.get() > epoch).then(|| signed.to_bytes()));
         })
         .map(|()| notes)
-    });
-    let notes = read.await.map_err(|error| Status::internal(error.to_string()))?;
+    })
+    .await?;
     for note in notes.map_err(|error| Status::unavailable(error.to_string()))? {
         present(peer, handle, note.into()).await?;
     }

@@ -12,7 +12,6 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, Machine, Outcome};
-use quorate_platform::blocking;
 use quorate_proto::{
     page::Page,
     pb::v1::{
@@ -27,7 +26,7 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 use super::size_limit::{self, Room};
-use super::{Context, caller, incidents, leaves, parse, parse_optional, show};
+use super::{Context, caller, incidents, leaves, off_runtime, parse, parse_optional, show};
 use crate::replica::{authority, error::malformed, verify};
 
 const ONE_CLUSTER: &str = "ask for one cluster";
@@ -125,7 +124,7 @@ impl Automation for Context {
         let now = self.now();
         let in_force = self.machine(move |machine| in_force(machine, wanted, now))?;
         let view = self.view()?;
-        let overrides = blocking::run(move || {
+        let overrides = off_runtime(move || {
             let find = |statement: Override| {
                 let digest = statement.digest();
                 let found = find_note(&view, Kind::Override, |leaf| {
@@ -136,8 +135,8 @@ impl Automation for Context {
                 overridden(&statement, index, operators)
             };
             in_force.into_iter().map(find).collect()
-        });
-        let overrides = overrides.await.map_err(|error| Status::internal(error.to_string()))?;
+        })
+        .await?;
         let answer = ListOverridesResponse { overrides, read: Some(read) };
         size_limit::whole(answer, "proposal_id", "ask for one proposal")
     }
@@ -207,8 +206,8 @@ impl Automation for Context {
         let unclosed = self.unclosed_incidents(&cluster)?;
         let view = self.view()?;
         let searched_from = view.size().get().saturating_sub(scanned);
-        let all = blocking::run(move || incidents::all(&view, scanned, open, unclosed, &cluster));
-        let all = all.await.map_err(|error| Status::internal(error.to_string()))?;
+        let all =
+            off_runtime(move || incidents::all(&view, scanned, open, unclosed, &cluster)).await?;
         let skip = page.after_index()?.map_or(0, |after| after + 1);
         let skip = usize::try_from(skip).unwrap_or(usize::MAX);
         let incidents = all.iter().skip(skip).take(page.size()).cloned().collect();
@@ -331,7 +330,7 @@ impl Context {
             return Ok(Vec::new());
         }
         let view = self.view()?;
-        let found = blocking::run(move || {
+        off_runtime(move || {
             let find = |(statement, holders): (Pause, Vec<String>)| {
                 let digest = statement.digest();
                 let at = find_note(&view, Kind::Pause, |leaf| {
@@ -341,8 +340,8 @@ impl Context {
                 show::pause(&statement, at.map_or(0, |(index, ())| index), holders)
             };
             in_force.into_iter().map(find).collect()
-        });
-        found.await.map_err(|error| Status::internal(error.to_string()))
+        })
+        .await
     }
 
     /// Lists the action in each cluster's slot.

@@ -21,7 +21,7 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, log::unread, show, size_limit::Room};
+use super::{Context, caller, log::unread, off_runtime, show, size_limit::Room};
 use crate::replica::handle::{Handle, Submission};
 use crate::replica::{error::malformed, verify};
 use crate::storage::catalog;
@@ -99,8 +99,7 @@ impl Charters for Context {
             return Err(malformed("note", why));
         }
         let note = request.note;
-        let signed = blocking::run(move || Signed::<Charter>::parse(&note)).await;
-        let signed = signed.map_err(|error| Status::internal(error.to_string()))?;
+        let signed = off_runtime(move || Signed::<Charter>::parse(&note)).await?;
         let signed = signed.map_err(|error| verify::not_a_note(&error))?;
         let in_force = self
             .handle

@@ -9,7 +9,6 @@ use quorate_attest::{
     number::DecisionNumber,
 };
 use quorate_core::Machine;
-use quorate_platform::blocking;
 use quorate_proto::pb::v1::{self as pb, ActionClass, DecisionState};
 use quorate_store::LeavesView;
 use tonic::Status;
@@ -17,7 +16,7 @@ use tonic::Status;
 use super::{
     Context,
     history::{LocatedDecision, place},
-    leaves,
+    leaves, off_runtime,
 };
 
 /// The part of a decision that only the live state has.
@@ -63,11 +62,11 @@ impl Context {
     ) -> Result<Option<LocatedDecision>, Status> {
         let (view, cluster) = (self.view()?, cluster.to_owned());
         let catalog = self.catalog.clone();
-        let found = blocking::run(move || {
+        off_runtime(move || {
             let index = find(&view, near, &cluster, number)?;
             place(&view, &catalog, &[index]).pop()
-        });
-        found.await.map_err(|error| Status::internal(error.to_string()))
+        })
+        .await
     }
 
     /// Looks up a decision that was just written, in its entry's leaves first: the catalog may lag.
@@ -92,7 +91,7 @@ impl Context {
         most: usize,
     ) -> Result<Vec<LocatedDecision>, Status> {
         let (view, catalog) = (self.view()?, self.catalog.clone());
-        let found = blocking::run(move || {
+        off_runtime(move || {
             let mut indexes = Vec::new();
             leaves::backwards(&view, among.end, among.end - among.start, |index, bytes| {
                 indexes.extend((Kind::of_entry(bytes) == Some(Kind::Decision)).then_some(index));
@@ -100,8 +99,8 @@ impl Context {
             });
             indexes.reverse();
             place(&view, &catalog, &indexes)
-        });
-        found.await.map_err(|error| Status::internal(error.to_string()))
+        })
+        .await
     }
 
     pub(crate) async fn decision_leaf(
@@ -111,8 +110,7 @@ impl Context {
     ) -> Result<Option<u64>, Status> {
         let near = self.catalog.near(cluster, number);
         let (view, cluster) = (self.view()?, cluster.to_owned());
-        let found = blocking::run(move || find(&view, near, &cluster, number));
-        found.await.map_err(|error| Status::internal(error.to_string()))
+        off_runtime(move || find(&view, near, &cluster, number)).await
     }
 
     /// Combines a decision's leaves with the live state.

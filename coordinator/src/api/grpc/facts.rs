@@ -12,7 +12,6 @@ use quorate_attest::{
     start::UNSTARTED_FACT,
 };
 use quorate_core::{Machine, Seen};
-use quorate_platform::blocking;
 use quorate_proto::{
     page::Page,
     pb::v1::{self as pb, ListFactsRequest, ListFactsResponse},
@@ -20,7 +19,7 @@ use quorate_proto::{
 use tonic::Status;
 
 use super::size_limit::{self, Room};
-use super::{Context, parse_optional};
+use super::{Context, off_runtime, parse_optional};
 
 impl Context {
     pub(super) async fn facts(
@@ -46,7 +45,7 @@ impl Context {
             pb::Consistency::Linearizable | pb::Consistency::Unspecified => Vec::new(),
         };
         let (now, machine) = (self.now(), self.machine(Machine::clone)?);
-        let listed = blocking::run(move || {
+        let all = off_runtime(move || {
             let mut all = ListFactsResponse { read: Some(read), ..ListFactsResponse::default() };
             let Some(ledger) = machine.state().ledger() else { return all };
             let charter = ledger.charter();
@@ -83,8 +82,8 @@ impl Context {
                 last = at;
             }
             all
-        });
-        let all = listed.await.map_err(|error| Status::internal(error.to_string()))?;
+        })
+        .await?;
         if !is_paged && !all.next_page_token.is_empty() {
             return Err(size_limit::too_large("page_size", "set it, and follow `next_page_token`"));
         }

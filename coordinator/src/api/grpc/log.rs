@@ -27,8 +27,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, history::TOGETHER_MAX, leaves, log_watch::LogWatch, show, size_limit::Room,
-    watch,
+    Context, caller, history::TOGETHER_MAX, leaves, log_watch::LogWatch, off_runtime, show,
+    size_limit::Room, watch,
 };
 use crate::replica::error::{malformed, unless_behind};
 use crate::signer::Certified;
@@ -82,8 +82,8 @@ impl Log for Context {
         let view = self.view()?;
         let size = view.size().get();
         let room = page.size();
-        let listed = blocking::run(move || list(&view, from, room, &request, detail, certified));
-        let (leaves, end) = listed.await.map_err(|error| Status::internal(error.to_string()))?;
+        let (leaves, end) =
+            off_runtime(move || list(&view, from, room, &request, detail, certified)).await?;
         let next_page_token = end.map(|end| page.token_of_index(end)).unwrap_or_default();
         Ok(Response::new(ListLeavesResponse { leaves, next_page_token, size, read: Some(read) }))
     }

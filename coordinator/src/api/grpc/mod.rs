@@ -46,7 +46,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_attest::{id::KeyName, log_time::LogTime};
 use quorate_core::{Body, Outcome};
-use quorate_platform::identity::Identity;
+use quorate_platform::{blocking, identity::Identity};
 use quorate_proto::{
     convert,
     error_code::ErrorCode,
@@ -236,6 +236,13 @@ pub(crate) fn caller<T>(request: &Request<T>) -> Result<Identity, Status> {
 
 pub(crate) fn request_id(text: &str) -> Result<Option<[u8; 16]>, Status> {
     convert::request_id(text).map_err(|error| Problem::from(error).into())
+}
+
+/// Runs slow `work`, such as a search of the log, off the runtime's threads.
+async fn off_runtime<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    blocking::run(work).await.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// Parses a field into a domain type.

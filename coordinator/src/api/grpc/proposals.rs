@@ -5,7 +5,6 @@ use quorate_attest::{
     text::Statement as _, vote::Veto,
 };
 use quorate_core::{Body, Machine, Novelty, Outcome};
-use quorate_platform::blocking;
 use quorate_proto::{
     convert,
     error_code::ErrorCode,
@@ -23,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, leaves, own_text, parse, show, size_limit::Room, watch};
+use super::{Context, caller, leaves, off_runtime, own_text, parse, show, size_limit::Room, watch};
 use crate::replica::{error::malformed, verify};
 
 /// A proposal's text is at most this long.
@@ -151,8 +150,8 @@ impl Proposals for Context {
                 Some(Cursor::Leaf(index)) => index,
                 Some(Cursor::Open(_)) | None => view.size().get(),
             };
-            let found = blocking::run(move || ended(&view, before, room, &request, full)).await;
-            let (found, end) = found.map_err(|error| Status::internal(error.to_string()))?;
+            let (found, end) =
+                off_runtime(move || ended(&view, before, room, &request, full)).await?;
             proposals.extend(found);
             last = end.map(Cursor::Leaf);
         }
@@ -359,8 +358,7 @@ impl Context {
         full: bool,
     ) -> Result<Option<pb::Proposal>, Status> {
         let (view, wanted) = (self.view()?, *id);
-        let found = blocking::run(move || leaves::find_ended(&view, &wanted, full)).await;
-        found.map_err(|error| Status::internal(error.to_string()))
+        off_runtime(move || leaves::find_ended(&view, &wanted, full)).await
     }
 
     /// Open proposals that match, newest first.

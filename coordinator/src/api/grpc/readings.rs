@@ -3,7 +3,6 @@
 use futures::stream::BoxStream;
 use quorate_attest::{id::ClusterId, log_time::LogTime};
 use quorate_core::Machine;
-use quorate_platform::blocking;
 use quorate_proto::{
     page::Page,
     pb::v1::{self as pb, readings_server::Readings},
@@ -11,7 +10,7 @@ use quorate_proto::{
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Context, caller, check_ins, parse, parse_optional,
+    Context, caller, check_ins, off_runtime, parse, parse_optional,
     size_limit::{self, Room},
 };
 use crate::{api::readings, replica::verify};
@@ -80,10 +79,10 @@ impl Context {
         let judged = self.verdicts.current(only.clone()).await;
         let (machine, presence) = (self.machine(Machine::clone)?, self.presence.clone());
         let (now, verdicts) = (self.now(), judged.clone());
-        let all = blocking::run(move || {
+        let mut all = off_runtime(move || {
             readings::describe(&machine, &presence, &verdicts, only.as_ref(), now)
-        });
-        let mut all = all.await.map_err(|error| Status::internal(error.to_string()))?;
+        })
+        .await?;
         for one in &mut all {
             if let Ok(cluster) = one.cluster.parse::<ClusterId>() {
                 one.bans = self.bans(&cluster, now).await?;

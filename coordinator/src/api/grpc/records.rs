@@ -9,11 +9,11 @@ use quorate_attest::{
     leaf::{Decision, Leaf, Outcome},
     proof::TlogProof,
 };
-use quorate_platform::{blocking, identity::Identity};
+use quorate_platform::identity::Identity;
 use quorate_proto::{error_code::ErrorCode, problem::Problem, record::Record};
 use tonic::Status;
 
-use super::{Context, leaves, own_text};
+use super::{Context, leaves, off_runtime, own_text};
 use crate::replica::{authority, error::malformed};
 use crate::storage::records::{KeepError, RECORDS_MAX};
 
@@ -126,7 +126,7 @@ impl Context {
     /// Returns the newest outcome whose report names `digest`.
     async fn who_names(&self, digest: Digest) -> Result<Option<Outcome>, Status> {
         let view = self.view()?;
-        let found = blocking::run(move || {
+        off_runtime(move || {
             leaves::backwards(&view, view.size().get(), leaves::SCAN_MAX, |_, bytes| {
                 match Leaf::parse(bytes) {
                     Ok(Leaf::Outcome(outcome)) => {
@@ -136,7 +136,7 @@ impl Context {
                     Ok(_) | Err(_) => None,
                 }
             })
-        });
-        found.await.map_err(|error| Status::internal(error.to_string()))
+        })
+        .await
     }
 }

@@ -8,13 +8,12 @@ use quorate_attest::{
     log_time::LogTime,
 };
 use quorate_core::Machine;
-use quorate_platform::blocking;
 use quorate_proto::pb::v1::{
     self as pb, GetStatusRequest, GetStatusResponse, status_server::Status as StatusService,
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, history, quorum, show, size_limit};
+use super::{Context, history, off_runtime, quorum, show, size_limit};
 use crate::tasks::timers;
 
 /// Unacknowledged decisions shown.
@@ -35,8 +34,8 @@ impl StatusService for Context {
         let now = self.now();
         let machine = self.machine(Machine::clone)?;
         // Hashing the state is slow and must not delay heartbeats.
-        let status = blocking::run(move || of_machine(&machine, now, request.with_hashes)).await;
-        let mut status = status.map_err(|error| Status::internal(error.to_string()))?;
+        let mut status =
+            off_runtime(move || of_machine(&machine, now, request.with_hashes)).await?;
         self.add_presence(&mut status.clusters).await?;
         let actions = self.actions(None).await?;
         for cluster in &mut status.clusters {
@@ -275,10 +274,9 @@ impl Context {
         let mut indexes = self.catalog.newest_unacknowledged(UNACKNOWLEDGED_MAX + 1);
         let newest = indexes.split_off(indexes.len().saturating_sub(UNACKNOWLEDGED_MAX));
         let (view, catalog) = (self.view()?, self.catalog.clone());
-        let placed = blocking::run(move || history::place(&view, &catalog, &newest)).await;
+        let placed = off_runtime(move || history::place(&view, &catalog, &newest)).await?;
         let mut shown = Vec::new();
-        for placed in placed.map_err(|error| Status::internal(error.to_string()))?.into_iter().rev()
-        {
+        for placed in placed.into_iter().rev() {
             shown.push(self.show_decision(placed, false).await?);
         }
         Ok((shown, !indexes.is_empty()))

@@ -7,7 +7,6 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_attest::{id::ProposalId, leaf::LeafKind as Kind};
-use quorate_platform::blocking;
 use quorate_proto::pb::v1::{
     self as pb, ListDecisionsRequest, ListProposalsRequest, ProposalState, View,
     WatchDecisionsRequest, WatchDecisionsResponse, WatchProposalsRequest, WatchProposalsResponse,
@@ -24,7 +23,7 @@ use tonic::Status;
 use super::{
     Context, history, leaves,
     log::{known_view, wanted},
-    parse,
+    off_runtime, parse,
 };
 use crate::admission::Watching;
 
@@ -84,14 +83,12 @@ pub(super) async fn decisions(
         heads.borrow_and_update();
         let size = context.handle.leaves().size().get();
         let view = context.view()?;
-        let fresh = blocking::run(move || decision_leaves(&view, next, size));
-        let fresh = fresh.await.map_err(|error| Status::internal(error.to_string()))?;
+        let fresh = off_runtime(move || decision_leaves(&view, next, size)).await?;
         next = size;
         let known: Vec<u64> = followed.keys().copied().chain(fresh.iter().copied()).collect();
         for some in known.chunks(history::TOGETHER_MAX) {
             let (view, catalog, some) = (context.view()?, context.catalog.clone(), some.to_vec());
-            let placed = blocking::run(move || history::place(&view, &catalog, &some));
-            let placed = placed.await.map_err(|error| Status::internal(error.to_string()))?;
+            let placed = off_runtime(move || history::place(&view, &catalog, &some)).await?;
             // All at once: while a slow watcher is waited for, the live state would outrun the
             // histories.
             let shown = placed.into_iter().map(|placed| context.show_decision(placed, full));
