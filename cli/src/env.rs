@@ -6,8 +6,8 @@ use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::session::{Context, Options, Session};
 
 use crate::args::Global;
-use crate::exit::CommandResult;
-use crate::output::Printer;
+use crate::exit::{CommandResult, Exit};
+use crate::output::{Printer, View};
 
 /// The printer and the global options, which every command receives.
 #[derive(Debug, Clone)]
@@ -17,6 +17,12 @@ pub(crate) struct Env {
 }
 
 impl Env {
+    /// Prints `view` as the result of a command that has succeeded.
+    pub(crate) fn succeed<V: View>(&self, view: &V) -> CommandResult {
+        self.printer.print(view)?;
+        Ok(Exit::Ok)
+    }
+
     /// Resolves the connection settings without connecting.
     pub(crate) fn context(&self) -> Result<Context, Failure> {
         Context::of(&self.options())

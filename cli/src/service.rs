@@ -73,15 +73,14 @@ fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
     let origin = text.lines().find_map(|line| line.strip_prefix("origin ")).unwrap_or_default();
     let is_demo = origin.split('/').any(|part| part == "demo");
     match (is_demo, purpose) {
-        (true, Purpose::Real) => Err(Failure::local(
-            LocalReason::ConfigInvalid,
-            format!("{}: is a demo's charter, which a real daemon must not use", charter.display()),
-        )
+        (true, Purpose::Real) => Err(Failure::config(format!(
+            "{}: is a demo's charter, which a real daemon must not use",
+            charter.display()
+        ))
         .help("quorate init")),
-        (false, Purpose::Demo) => Err(Failure::local(
-            LocalReason::ConfigInvalid,
-            format!("{}: is a real charter, not a demo's", charter.display()),
-        )),
+        (false, Purpose::Demo) => {
+            Err(Failure::config(format!("{}: is a real charter, not a demo's", charter.display())))
+        }
         (true, Purpose::Demo) | (false, Purpose::Real) => Ok(()),
     }
 }
@@ -118,7 +117,7 @@ impl ConfigRefused for quorate_node::ConfigError {
 pub(crate) fn refused(config: &Path, error: &impl ConfigRefused) -> Failure {
     let words = chain(error);
     let message = if error.names_file() { words } else { format!("{}: {words}", config.display()) };
-    let failure = Failure::local(LocalReason::ConfigInvalid, message);
+    let failure = Failure::config(message);
     if error.is_missing() {
         return failure
             .help("create one with `quorate init`, or name another with `--config FILE`");
@@ -135,7 +134,7 @@ fn load_coordinator(path: &Path) -> Result<(quorate_coordinator::Config, Setting
 
 fn load_notify(path: &Path) -> Result<quorate_coordinator::notify::Settings, Failure> {
     quorate_coordinator::notify::Settings::load(path)
-        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))
+        .map_err(|error| Failure::config(chain(&error)))
 }
 
 fn load_agent(path: &Path) -> Result<(quorate_node::Config, Settings), Failure> {
@@ -239,7 +238,7 @@ async fn reload_until_stopped(hangup: &mut Signal, reload: impl Fn()) -> std::io
 }
 
 fn not_reloaded(error: &dyn std::error::Error) -> Failure {
-    Failure::local(LocalReason::ConfigInvalid, chain(error))
+    Failure::config(chain(error))
 }
 
 /// Runs a coordinator until SIGTERM, Ctrl-C or a fault of its disk.

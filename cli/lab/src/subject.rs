@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use quorate_node::profile::{ChainRecipe, Profile, TestRecipe};
 use quorate_node::systems;
 use quorate_node::systems::system_file::{Script, SystemFile, TestCommands, TestEvent, Values};
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 
 use super::tryout::Tryout;
 use super::view::TEMPORARY;
@@ -56,7 +56,7 @@ fn anchor(data: &str) -> String {
 }
 
 fn invalid(why: impl ToString) -> Failure {
-    Failure::local(LocalReason::ConfigInvalid, why.to_string())
+    Failure::config(why.to_string())
 }
 
 impl Subject {

@@ -212,6 +212,11 @@ impl Failure {
             .with("path", path.display())
     }
 
+    /// Creates the failure for a configuration that is wrong.
+    pub fn config(message: impl Into<String>) -> Self {
+        Self::local(LocalReason::ConfigInvalid, message)
+    }
+
     /// Creates a verification failure.
     pub fn unverified(message: impl Into<String>) -> Self {
         Self::local(LocalReason::VerificationFailed, message)

@@ -125,7 +125,7 @@ fn not_found<T>(member: &MemberId, charter: &Charter, gathered: &Gathered<T>) ->
 /// Returns the log that this host's agent has verified.
 fn own_history(config: &Config) -> Result<History, Failure> {
     let pinned = Signed::<Charter>::parse(&files::read_note(&config.charter)?)
-        .map_err(|why| Failure::local(LocalReason::ConfigInvalid, chain(&why)))?;
+        .map_err(|why| Failure::config(chain(&why)))?;
     history_in(&GateState::path(&config.data_dir), &pinned)
 }
 

@@ -21,7 +21,7 @@ use quorate_proto::pb::v1::{
     ListIncidentsResponse, View,
 };
 
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::{files, tls};
 
 /// The time in which a host that is believed to be lost must accept a TCP connection. Its kernel does
@@ -126,7 +126,7 @@ impl Context {
                 if let TlsError::KeyFile(error) = error {
                     return error.into();
                 }
-                Failure::local(LocalReason::ConfigInvalid, chain(&error))
+                Failure::config(chain(&error))
             },
         )
     }
@@ -140,7 +140,7 @@ fn check_expiry(folder: &Path) -> Result<(), Failure> {
     let days = age.as_secs() / 86_400;
     let message = format!("{}: expired {days} days ago, by this host's clock", path.display());
     let renew = shell::command(["quorate", "tls", "renew", &folder.to_string_lossy()]);
-    Err(Failure::local(LocalReason::ConfigInvalid, message)
+    Err(Failure::config(message)
         .help(format!("{renew} --authority DIR, or `quorate tls request` if ca.key is elsewhere")))
 }
 
@@ -156,9 +156,7 @@ fn file_of(options: &Options) -> Option<(PathBuf, bool)> {
 }
 
 fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context, Failure> {
-    let wrong = |why: String| {
-        Failure::local(LocalReason::ConfigInvalid, format!("{}: {why}", path.display()))
-    };
+    let wrong = |why: String| Failure::config(format!("{}: {why}", path.display()));
     if !is_asked && !path.exists() {
         return match name {
             None => Ok(Context::default()),
@@ -219,11 +217,7 @@ impl Session {
     pub fn open(options: &Options) -> Result<Self, Failure> {
         let context = Context::of(options)?;
         if context.endpoints.is_empty() {
-            return Err(Failure::local(
-                LocalReason::ConfigInvalid,
-                "no coordinators are configured",
-            )
-            .help(
+            return Err(Failure::config("no coordinators are configured").help(
                 "use --endpoints 1=HOST:7700,… --identity DIR, or set QUORATE_CONFIG to the \
                      config.toml from `quorate init`",
             ));
@@ -238,15 +232,13 @@ impl Session {
                         bare.address, bare.address
                     )));
                 }
-                Transport::tls(material)
-                    .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?
+                Transport::tls(material).map_err(|error| Failure::config(chain(&error)))?
             }
             None if context.endpoints.iter().all(|endpoint| is_loopback(&endpoint.address)) => {
                 Transport::PlainText
             }
             None => {
-                return Err(Failure::local(
-                    LocalReason::ConfigInvalid,
+                return Err(Failure::config(
                     "no identity: only a demo on this host can be read without a certificate",
                 )
                 .help("--identity DIR with tls.pem, tls.key and ca.pem"));

@@ -13,7 +13,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
 use self::ssh_agent::AgentKey;
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::files;
 use crate::session::Context;
 
@@ -56,10 +56,8 @@ impl Signer {
         match (key, &context.identity) {
             (Some(path), _) => Self::open(path),
             (None, Some(folder)) => Self::open(&folder.join("key.pem")),
-            (None, None) => {
-                Err(Failure::local(LocalReason::BadArgument, "no signing key is configured")
-                    .help("--key FILE, or --identity DIR with key.pem"))
-            }
+            (None, None) => Err(Failure::usage("no signing key is configured")
+                .help("--key FILE, or --identity DIR with key.pem")),
         }
     }
 

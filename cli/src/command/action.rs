@@ -99,8 +99,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                     consistency: session.consistency,
                 })
                 .await?;
-            env.printer.print(&response)?;
-            Ok(Exit::Ok)
+            env.succeed(&response)
         }
         Verb::Reissue(args) => reissue(args, env).await,
         Verb::Abandon(args) => abandon(args, env).await,

@@ -172,8 +172,7 @@ async fn list(args: &ListArgs, env: &Env) -> CommandResult {
         }
         request.page_token = page.next_page_token;
     }
-    env.printer.print(&found)?;
-    Ok(Exit::Ok)
+    env.succeed(&found)
 }
 
 /// An operator's act.
@@ -196,8 +195,7 @@ pub(super) async fn submit_act(
     mutation: &Mutation,
     env: &Env,
 ) -> CommandResult {
-    env.printer.print(&send_act(session, of, mutation).await?)?;
-    Ok(Exit::Ok)
+    env.succeed(&send_act(session, of, mutation).await?)
 }
 
 /// Signs an act and submits it; it becomes a leaf.

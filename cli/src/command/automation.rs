@@ -143,8 +143,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             let Act { act: kind, subject, cluster, reason, .. } = &act.statement;
             env.printer.say(format!("{kind} {subject} in {cluster}: {}", reason.to_text()));
             let charter = session.charter().await?;
-            env.printer.print(&send_signed_act(&session, &charter, &act, &args.mutation).await?)?;
-            Ok(Exit::Ok)
+            env.succeed(&send_signed_act(&session, &charter, &act, &args.mutation).await?)
         }
     }
 }

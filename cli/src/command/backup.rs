@@ -171,8 +171,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Verify(args) => {
             let pinned = pinned(args.charter, env)?;
             let summary = backup::verify(&args.file, pinned.as_ref(), &mut progress(env.printer))?;
-            env.printer.print(&BackupView::of(&args.file, summary))?;
-            Ok(Exit::Ok)
+            env.succeed(&BackupView::of(&args.file, summary))
         }
     }
 }

@@ -8,7 +8,7 @@ use quorate_proto::pb::v1::ListBudgetsRequest;
 use super::agent;
 use crate::args::Mutation;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 
 /// Subcommands of `budget`.
 #[derive(Debug, Subcommand)]
@@ -64,8 +64,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                     consistency: session.consistency,
                 })
                 .await?;
-            env.printer.print(&response)?;
-            Ok(Exit::Ok)
+            env.succeed(&response)
         }
         Verb::Reset(args) => {
             let act = agent::ActOf {

@@ -265,8 +265,7 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
         })
         .await?;
     if !args.note && !args.text {
-        env.printer.print(&response)?;
-        return Ok(Exit::Ok);
+        return env.succeed(&response);
     }
     let bytes = response.charter.unwrap_or_default().note;
     if args.note {
@@ -431,8 +430,7 @@ pub(super) async fn submit(
     impact: Option<String>,
     env: &Env,
 ) -> CommandResult {
-    env.printer.print(&send(signed, args, impact, env).await?)?;
-    Ok(Exit::Ok)
+    env.succeed(&send(signed, args, impact, env).await?)
 }
 
 /// Refuses a settlement that leaves two writers, and shows the data of the members that it ends.

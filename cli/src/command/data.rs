@@ -212,7 +212,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Backup(args) => {
             let (config, backups) = open(&args.config)?;
             let gate = Gate::of(&config, Clock::system())
-                .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
+                .map_err(|error| Failure::config(chain(&error)))?;
             let backup = tokio::select! {
                 biased;
                 () = slot_taken(&gate) => {
@@ -276,7 +276,7 @@ fn open(path: &Path) -> Result<(Config, Backups), Failure> {
     let config = Config::load(path).map_err(|error| service::refused(path, &error))?;
     let adapters = config.adapters(&Permits::default()).ok();
     let backups = adapters.and_then(|adapters| adapters.backups().cloned()).ok_or_else(|| {
-        Failure::local(LocalReason::ConfigInvalid, format!("{} names no store", path.display()))
+        Failure::config(format!("{} names no store", path.display()))
             .help("set [adapter.data] store to a folder or s3://BUCKET/PREFIX")
     })?;
     Ok((config, backups))

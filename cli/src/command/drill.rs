@@ -141,7 +141,7 @@ fn recovery(args: &RecoveryArgs, env: &Env) -> CommandResult {
                 Box::pin(rehearsal::answer(config)).await
             } else {
                 let listed = Box::pin(rehearsal::list_directories(&config)).await;
-                listed.map_err(|why| Failure::local(LocalReason::ConfigInvalid, why))?
+                listed.map_err(|why| Failure::config(why))?
             };
             env.printer.raw(text.as_bytes())?;
             Ok(Exit::Ok)
@@ -167,7 +167,7 @@ fn drill(path: &Path, env: &Env) -> CommandResult {
             format!("{}: a drill restores a backup, and this agent has no store", path.display());
         let help = "set `store` in [adapter.data], and restart the agent; `quorate drill recovery` \
                     needs no store";
-        return Err(Failure::local(LocalReason::ConfigInvalid, why).help(help));
+        return Err(Failure::config(why).help(help));
     }
     let is_running = || match ask_standing(&config.data_dir) {
         Err(silent @ AskFailed::Silent(_)) => {

@@ -111,9 +111,9 @@ impl View for Answer {
 pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
-    let mut gate = Gate::of(&config, Clock::system())
-        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
-    let invalid = |why| Failure::local(LocalReason::ConfigInvalid, why);
+    let mut gate =
+        Gate::of(&config, Clock::system()).map_err(|error| Failure::config(chain(&error)))?;
+    let invalid = |why| Failure::config(why);
     let file = gate.file_start(&config).map_err(invalid)?;
     if args.moved_data {
         return file.map_or(Ok(Exit::Ok), |file| block_on(print_moved_data(&file, env)));
@@ -176,8 +176,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         }
     };
     let Some(program) = program else {
-        env.printer.print(&answer(&allowed))?;
-        return Ok(Exit::Ok);
+        return env.succeed(&answer(&allowed));
     };
     for warning in &allowed.warnings {
         env.printer.say(format!("gate: {warning}"));
@@ -189,7 +188,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
 
 async fn print_moved_data(file: &FileStart, env: &Env) -> CommandResult {
     let moved = file.moved_data().await;
-    let moved = moved.map_err(|why| Failure::local(LocalReason::ConfigInvalid, why))?;
+    let moved = moved.map_err(|why| Failure::config(why))?;
     env.printer.raw(moved.unwrap_or_default().as_os_str().as_encoded_bytes())?;
     Ok(Exit::Ok)
 }
@@ -201,8 +200,7 @@ fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> Comm
     }
     let warnings = vec!["this host is only watched, so nothing was checked".to_owned()];
     let (head_as_of, identity, ids) = (None, None, None);
-    env.printer.print(&Answer { start: "ordinary", head_as_of, identity, ids, warnings })?;
-    Ok(Exit::Ok)
+    env.succeed(&Answer { start: "ordinary", head_as_of, identity, ids, warnings })
 }
 
 /// Refuses a start on another data directory than the one that the gate judges. It comes first, so

@@ -106,8 +106,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             Vec::from_iter(last)
         }
     };
-    env.printer.print(&HostsPage::of(processes))?;
-    Ok(Exit::Ok)
+    env.succeed(&HostsPage::of(processes))
 }
 
 fn data_dir(path: &Path) -> Result<PathBuf, Failure> {
@@ -146,8 +145,7 @@ async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
             env.printer.say("The wait has ended. The other processes follow within seconds.");
         }
     }
-    env.printer.print(&HostsPage::of(all))?;
-    Ok(Exit::Ok)
+    env.succeed(&HostsPage::of(all))
 }
 
 /// Returns the gate's refusal for `status`, unless that is open.

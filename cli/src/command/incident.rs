@@ -124,12 +124,7 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
     let contacts = charter.rules(&cluster).into_iter().filter_map(|(name, address)| {
         Some((name.as_str().strip_prefix("contact-")?.to_owned(), address.to_string()))
     });
-    env.printer.print(&IncidentDetails {
-        incident: found,
-        checks,
-        contacts: contacts.collect(),
-    })?;
-    Ok(Exit::Ok)
+    env.succeed(&IncidentDetails { incident: found, checks, contacts: contacts.collect() })
 }
 
 /// Returns the tombstoned members as a coordinator reports them. This is unverified, and only for

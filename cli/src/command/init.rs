@@ -26,7 +26,7 @@ use self::cluster::ClusterArgs;
 use self::record::Record;
 use crate::args::parse_count;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::time::span;
 use crate::output::{Paper, Tone, View};
 
@@ -178,8 +178,7 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> CommandResult {
         next_steps: next_steps(&args, &deployment),
         directory: args.dir,
     };
-    env.printer.print(&view)?;
-    Ok(Exit::Ok)
+    env.succeed(&view)
 }
 
 fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {

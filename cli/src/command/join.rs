@@ -96,8 +96,5 @@ fn draw_advice(paper: &mut Paper, warnings: &[String], heading: &str, steps: &[S
     for warning in warnings {
         paper.toned(Tone::Warn, format!("● {warning}"));
     }
-    paper.heading(heading);
-    for step in steps {
-        paper.line(format_args!("  {step}"));
-    }
+    paper.steps(heading, steps);
 }

@@ -206,8 +206,7 @@ fn import(args: ImportArgs, env: &Env) -> CommandResult {
 }
 
 fn show(args: &ShowArgs, env: &Env) -> CommandResult {
-    env.printer.print(&KeyView::of(&public_key(&args.file)?, None))?;
-    Ok(Exit::Ok)
+    env.succeed(&KeyView::of(&public_key(&args.file)?, None))
 }
 
 /// Reads a `.vkey` file, or the one beside a key file.

@@ -194,8 +194,7 @@ async fn prove(args: &ProveArgs, env: &Env) -> CommandResult {
         let request =
             GetConsistencyProofRequest { from_size, to_size: 0, consistency: session.consistency };
         let response = session.client.get_consistency_proof(request).await?;
-        env.printer.print(&Plain(&response))?;
-        return Ok(Exit::Ok);
+        return env.succeed(&Plain(&response));
     }
     let request = GetCertificateRequest {
         of: args.index.map(Of::LeafIndex),

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::command::Cli;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 
 /// Arguments of `man`.
@@ -49,8 +49,7 @@ pub(crate) fn run(args: &ManArgs, env: &Env) -> CommandResult {
     root.build();
     let mut pages = Vec::new();
     write(&root, directory, &mut pages)?;
-    env.printer.print(&ManPagesView { directory: directory.display().to_string(), pages })?;
-    Ok(Exit::Ok)
+    env.succeed(&ManPagesView { directory: directory.display().to_string(), pages })
 }
 
 fn write(command: &Command, directory: &Path, pages: &mut Vec<String>) -> Result<(), Failure> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use quorate_ops::files::{
     COORDINATOR_CONFIG,
     notify::{Secrets, own_like},
@@ -104,22 +104,19 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             let public_keys: BTreeSet<String> =
                 coordinators.into_iter().flat_map(|one| one.public_keys).collect();
             if public_keys.is_empty() {
-                let failure =
-                    Failure::local(LocalReason::ConfigInvalid, "no coordinator has a key");
+                let failure = Failure::config("no coordinator has a key");
                 return Err(
                     failure.help("run `quorate notify init`, then restart the coordinators")
                 );
             }
-            env.printer.print(&Keys { public_keys })?;
-            Ok(Exit::Ok)
+            env.succeed(&Keys { public_keys })
         }
         Verb::Init(InitArgs { config }) => {
             let loaded = quorate_coordinator::Config::load(&config)
                 .map_err(|error| crate::service::refused(&config, &error))?;
             let created = Secrets::generate()?.write(quorate_platform::file::parent(&config))?;
             created.iter().try_for_each(|path| own_like(path, &loaded.cosign_key))?;
-            env.printer.print(&CreatedFiles { created })?;
-            Ok(Exit::Ok)
+            env.succeed(&CreatedFiles { created })
         }
     }
 }
@@ -202,8 +199,7 @@ async fn test(args: &TestArgs, env: &Env) -> CommandResult {
         known.filter(|name| args.sink.as_ref().is_none_or(|only| only == *name)).collect();
     if names.is_empty() {
         let which = args.sink.as_ref().map(|name| format!(" named {name}")).unwrap_or_default();
-        let failure =
-            Failure::local(LocalReason::ConfigInvalid, format!("there is no sink{which}"));
+        let failure = Failure::config(format!("there is no sink{which}"));
         return Err(failure.help("add [notify.sinks.NAME] to coordinator.toml, and restart"));
     }
     let mut tests = Vec::new();

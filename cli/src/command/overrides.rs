@@ -106,8 +106,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                     consistency: session.consistency,
                 })
                 .await?;
-            env.printer.print(&response)?;
-            Ok(Exit::Ok)
+            env.succeed(&response)
         }
     }
 }

@@ -181,8 +181,7 @@ async fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
         permit::apply(&config, &args.notes)?
     };
     let operators = operators.iter().map(ToString::to_string).collect();
-    env.printer.print(&AppliedPermit { member: config.member.to_string(), operators })?;
-    Ok(Exit::Ok)
+    env.succeed(&AppliedPermit { member: config.member.to_string(), operators })
 }
 
 /// Makes the gate accept a permit, and prints the request for the operators.

@@ -72,14 +72,10 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
             env.printer.say(format!("well formed: {}", page.playbooks.len()));
             Ok(Exit::Ok)
         }
-        Verb::List(files) => {
-            env.printer.print(&page(&files)?)?;
-            Ok(Exit::Ok)
-        }
+        Verb::List(files) => env.succeed(&page(&files)?),
         Verb::Show(args) => {
             let (playbook, _) = read(&args.file)?;
-            env.printer.print(&show::PlaybookDetails::of(&playbook, &args.file))?;
-            Ok(Exit::Ok)
+            env.succeed(&show::PlaybookDetails::of(&playbook, &args.file))
         }
     }
 }

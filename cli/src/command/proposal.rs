@@ -311,8 +311,7 @@ async fn end(args: &EndArgs, env: &Env) -> CommandResult {
             ));
         }
     }
-    env.printer.print(&response)?;
-    Ok(Exit::Ok)
+    env.succeed(&response)
 }
 
 /// Sends the veto to every coordinator. One that holds it refuses to cosign, whatever the leader

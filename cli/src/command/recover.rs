@@ -224,8 +224,7 @@ fn collect(args: CollectArgs, env: &Env) -> CommandResult {
     let result = incarnation::collect(&request)?;
     let next = shell::quorate("recover plan").argument(args.out.display());
     let next = next.option("--out", "recovery.plan").flag("--sign");
-    env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
-    Ok(Exit::Ok)
+    env.succeed(&Step { result, next_steps: vec![next.into()] })
 }
 
 fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
@@ -300,8 +299,7 @@ fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     let plan = IncarnationPlan::read(&args.plan)?;
     let result = incarnation::apply(&plan, args.log.as_deref(), &args.config)?;
     let next = shell::quorate("recover verify").argument(args.plan.display()).flag("--wait");
-    env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
-    Ok(Exit::Ok)
+    env.succeed(&Step { result, next_steps: vec![next.into()] })
 }
 
 async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
@@ -342,6 +340,5 @@ fn abort(args: &AbortArgs, env: &Env) -> CommandResult {
             files::create(out, &signed.to_bytes())?;
         }
     }
-    env.printer.print(&AbortView::of(&signed))?;
-    Ok(Exit::Ok)
+    env.succeed(&AbortView::of(&signed))
 }

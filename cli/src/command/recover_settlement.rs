@@ -174,8 +174,7 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
             format!("{} --out settlement.charter  # if the keys are apart", args.sources.command()),
         ],
     };
-    env.printer.print(&Step { result: listing, next_steps })?;
-    Ok(Exit::Ok)
+    env.succeed(&Step { result: listing, next_steps })
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::backup::{BackupView, pinned, progress};
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
 
 /// Arguments of `restore`.
@@ -80,12 +80,11 @@ pub(crate) fn run(args: RestoreArgs, env: &Env) -> CommandResult {
     });
     let plan = shell::quorate("recover plan").argument(request.out.display());
     let plan = plan.option("--out", "recovery.plan").option("--reason", "restored from a backup");
-    env.printer.print(&RestoreView {
+    env.succeed(&RestoreView {
         backup: BackupView::of(&request.backup, restored.backup),
         coordinator: restored.collection.coordinator,
         written: restored.written,
         missing: restored.missing,
         next_steps: renew.into_iter().chain([plan.flag("--sign")]).map(Into::into).collect(),
-    })?;
-    Ok(Exit::Ok)
+    })
 }

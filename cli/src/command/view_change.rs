@@ -201,8 +201,7 @@ fn not_stalled(
             return Err(failure.help(help));
         }
     };
-    env.printer.print(&NotStalled { cluster: cluster.to_string(), summary })?;
-    Ok(Exit::Ok)
+    env.succeed(&NotStalled { cluster: cluster.to_string(), summary })
 }
 
 /// Names the next step after a view change that was not effective.

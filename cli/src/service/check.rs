@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_coordinator::Coordinator;
 use quorate_coordinator::app::CheckError;
 use quorate_node::Agent;
-use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::failure::{Failure, chain};
 use serde::Serialize;
 
 use super::{Purpose, Server, check_purpose, load_agent, load_coordinator};
@@ -57,5 +57,5 @@ pub(crate) fn agent(config: &Path, printer: Printer) -> CommandResult {
 }
 
 fn invalid(config: &Path, error: &dyn std::error::Error) -> Failure {
-    Failure::local(LocalReason::ConfigInvalid, format!("{}: {}", config.display(), chain(error)))
+    Failure::config(format!("{}: {}", config.display(), chain(error)))
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use serde_json::Value;
 use tracing_subscriber::EnvFilter;
 
@@ -23,9 +23,8 @@ impl Settings {
     /// Validates `log_level` in the document that was read from `path`.
     pub(super) fn new(path: &Path, document: Value) -> Result<Self, Failure> {
         let level = document.get("log_level").map_or(Some("info"), Value::as_str);
-        let level = parse_level(level.unwrap_or_default()).map_err(|why| {
-            Failure::local(LocalReason::ConfigInvalid, format!("{}: {why}", path.display()))
-        })?;
+        let level = parse_level(level.unwrap_or_default())
+            .map_err(|why| Failure::config(format!("{}: {why}", path.display())))?;
         Ok(Self { document, level })
     }
 

@@ -30,9 +30,8 @@ impl<T: View> View for Step<T> {
     fn draw(&self, paper: &mut Paper) {
         self.result.draw(paper);
         if !self.next_steps.is_empty() {
-            paper.heading("Next");
+            paper.steps("Next", &self.next_steps);
         }
-        self.next_steps.iter().for_each(|step| paper.line(format_args!("  {step}")));
     }
 }
 

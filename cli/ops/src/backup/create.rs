@@ -206,7 +206,7 @@ async fn fetch(
 }
 
 pub(super) fn load(path: &Path) -> Result<Config, Failure> {
-    Config::load(path).map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))
+    Config::load(path).map_err(|error| Failure::config(chain(&error)))
 }
 
 /// Returns the files that a configuration names, except for the cosigning key.

@@ -129,7 +129,7 @@ fn install_files(
     if !at.exists() {
         let saved = saved.ok_or_else(|| {
             let message = format!("{} is missing, and the backup holds no configuration", at.display());
-            Failure::local(LocalReason::ConfigInvalid, message)
+            Failure::config(message)
                 .help("copy the coordinator's folder without `data` to this host, and name it with --config")
         })?;
         write(at, saved)?;

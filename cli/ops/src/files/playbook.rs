@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_attest::charter::Charter;
 use quorate_node::playbook::{Playbook, PlaybookRefused};
 
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 use crate::files;
 
 /// Reads a playbook, with its bytes.
@@ -49,7 +49,7 @@ pub(crate) fn shipped() -> Vec<Playbook> {
 
 /// Converts a refusal to a failure with its location as metadata.
 pub fn refused(path: &Path, why: &PlaybookRefused) -> Failure {
-    Failure::local(LocalReason::VerificationFailed, format!("{}: {why}", path.display()))
+    Failure::unverified(format!("{}: {why}", path.display()))
         .with("path", path.display())
         .with("line", why.at.line)
         .with("key", &why.at.key)

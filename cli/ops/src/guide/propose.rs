@@ -27,8 +27,8 @@ use super::submission::Submission;
 use super::tally::progress;
 use super::vote::{approve_own, ask_for_votes, resume};
 use crate::advice::read;
+use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
-use crate::failure::{Failure, LocalReason};
 use crate::proposal::declare::add_default_method;
 use crate::proposal::preflight::{DryRun, limits_loss};
 use crate::proposal::{Draft, executors, former, open_draft, step};
@@ -64,10 +64,7 @@ fn question(class: Class, cluster: &str, act: String, assessment: &Assessment) -
 pub fn proposer(session: &Session) -> Result<KeyName, Failure> {
     let name = session.identity.as_ref().map(quorate_platform::identity::Identity::key_name);
     name.ok_or_else(|| {
-        Failure::local(
-            LocalReason::ConfigInvalid,
-            "a proposal needs a client identity; add --identity or --context",
-        )
+        Failure::config("a proposal needs a client identity; add --identity or --context")
     })
 }
 

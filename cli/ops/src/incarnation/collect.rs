@@ -295,10 +295,7 @@ fn find_agents(
     host: &Host,
     charter: &Charter,
 ) -> Result<Vec<AgentConfig>, Failure> {
-    let load = |path: &PathBuf| {
-        AgentConfig::load(path)
-            .map_err(|why| Failure::local(LocalReason::ConfigInvalid, chain(&why)))
-    };
+    let load = |path: &PathBuf| AgentConfig::load(path).map_err(|why| Failure::config(chain(&why)));
     let mut agents = request.agent_configs.iter().map(load).collect::<Result<Vec<_>, _>>()?;
     let prefix = format!("{}/agent/", charter.origin.network);
     if let Some(other) = agents.iter().find(|agent| !agent.name.as_str().starts_with(&prefix)) {

@@ -16,7 +16,7 @@ use quorate_proto::boot_wait::{HostFile, HostState};
 use super::collection::{self, Collection, Log};
 use super::host::refused;
 use super::plan_file::IncarnationPlan;
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::session::{Options, Session};
 
 /// A collection whose log is older than another's by more than this may be of an aborted recovery.
@@ -205,7 +205,7 @@ impl SurvivingHost {
     /// The file is missing or invalid.
     pub(crate) fn open(config: &Path) -> Result<Self, Failure> {
         Config::load(config).map(|config| Self { config }).map_err(|why| {
-            Failure::local(LocalReason::ConfigInvalid, chain(&why))
+            Failure::config(chain(&why))
                 .help("name the surviving coordinator's configuration with `--config FILE`")
         })
     }

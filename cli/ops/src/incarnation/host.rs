@@ -204,7 +204,7 @@ impl Host {
 }
 
 fn invalid(error: &dyn std::error::Error) -> Failure {
-    Failure::local(LocalReason::ConfigInvalid, chain(error))
+    Failure::config(chain(error))
         .help("name the surviving coordinator's configuration with `--config FILE`")
 }
 

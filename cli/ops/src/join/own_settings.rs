@@ -7,7 +7,7 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::redact;
 use toml::{Table, Value};
 
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 use crate::files;
 
 const MAIN: &str = "agent.toml";
@@ -24,7 +24,7 @@ type Files = BTreeMap<String, String>;
 pub(super) fn read(path: &Path) -> Result<Table, Failure> {
     files::read_edited(path)?.parse().map_err(|error| {
         let message = format!("{}: {}", path.display(), redact::parser_message(&error));
-        Failure::local(LocalReason::ConfigInvalid, message)
+        Failure::config(message)
             .help("write it like an agent's configuration, with only the keys that you change")
     })
 }

@@ -21,7 +21,7 @@ use serde::Serialize;
 use super::{ActOf, submit_act};
 use crate::args::Mutation;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 use crate::service;
 
@@ -138,13 +138,12 @@ fn create_only(config: &Config, args: &EnrolArgs, env: &Env) -> CommandResult {
     let instance = create(config, args)?;
     let agent = crate::view::last(config.name.as_str());
     let step = shell::quorate("agent enrol").argument(agent).option("--instance", instance);
-    env.printer.print(&NewJournal {
+    env.succeed(&NewJournal {
         agent: config.name.to_string(),
         instance: instance.to_string(),
         journal: config.journal(),
         next_steps: vec![step.option("--reason", "new journal").into()],
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// Creates the data directory and a journal in it. A journal that no agent has used, such as the one

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use crate::args::Wait;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 use crate::service;
 
@@ -160,8 +160,7 @@ fn settle(
             }
         }
     }
-    env.printer.print(&standing(config, &answered))?;
-    Ok(Exit::Ok)
+    env.succeed(&standing(config, &answered))
 }
 
 fn standing(config: &Config, answered: &Answered) -> HoldStatus {

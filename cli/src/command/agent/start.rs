@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::command::gate::wait::{ROUND, Waiter, patience_with};
 use crate::command::{gate, hosts, permit};
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 use crate::service;
@@ -80,7 +80,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     let Some(adapter) = config.process_adapter() else {
         let message =
             format!("{} has no [member_process] or [adapter.service]", args.config.display());
-        return Err(Failure::local(LocalReason::ConfigInvalid, message)
+        return Err(Failure::config(message)
             .help("start the member with its service manager, such as `systemctl start UNIT`"));
     };
     let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
@@ -101,8 +101,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
         || std::future::ready(supervisor.find().is_some_and(|running| !running.is_at_gate()));
     let needs_permit = await_gate(&config, args, env, runs).await?;
     if let Some(running) = supervisor.find() {
-        env.printer.print(&StartView { member, pid: Some(running.pid), already_running: true })?;
-        return Ok(Exit::Ok);
+        return env.succeed(&StartView { member, pid: Some(running.pid), already_running: true });
     }
     let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
     let log = log.map(permit::GateLog::from_now);
@@ -114,8 +113,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     if let Some(log) = log {
         env.printer.say_lines(log.request().await);
     }
-    env.printer.print(&StartView { member, pid: Some(running.pid), already_running: false })?;
-    Ok(Exit::Ok)
+    env.succeed(&StartView { member, pid: Some(running.pid), already_running: false })
 }
 
 /// Starts the member's systemd unit.
@@ -128,8 +126,7 @@ async fn start_unit(config: &Config, args: &StartArgs, env: &Env) -> CommandResu
         Failure::local(LocalReason::ServerFailed, format!("cannot start {member}: {cause}"))
             .help("run this as root, and read the unit's log with `journalctl`")
     })?;
-    env.printer.print(&StartView { member, pid: None, already_running: runs == Some(true) })?;
-    Ok(Exit::Ok)
+    env.succeed(&StartView { member, pid: None, already_running: runs == Some(true) })
 }
 
 /// Starts the member of `[adapter.service]`, and waits until one run has lasted a moment.
@@ -176,8 +173,7 @@ async fn start_service(
             env.printer.say(permit::SERVICE_WAITS);
         }
     }
-    env.printer.print(&StartView { member, pid: None, already_running })?;
-    Ok(Exit::Ok)
+    env.succeed(&StartView { member, pid: None, already_running })
 }
 
 /// Returns the start of `[member_process]`, or one without a program if something else runs the member.
@@ -196,7 +192,7 @@ async fn await_gate<F: Future<Output = bool>>(
     runs: impl Fn() -> F,
 ) -> Result<bool, Failure> {
     let gate = Gate::of(config, Clock::system())
-        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?
+        .map_err(|error| Failure::config(chain(&error)))?
         .before(launch_of(config));
     let (mut waiter, mut data_refused) = (Waiter::new(&gate, env), None::<Instant>);
     while !gate.stands_aside(config) && !runs().await {

@@ -86,8 +86,7 @@ impl View for Draft {
 pub(super) async fn settings(args: &SettingsArgs, env: &Env) -> CommandResult {
     let charter = base(args.file.as_deref(), env).await?;
     let (epoch, settings) = (charter.epoch.to_string(), amendment::settings(&charter));
-    env.printer.print(&Settings { epoch, settings })?;
-    Ok(Exit::Ok)
+    env.succeed(&Settings { epoch, settings })
 }
 
 pub(super) async fn set(args: &SetArgs, env: &Env) -> CommandResult {

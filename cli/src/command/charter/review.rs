@@ -14,7 +14,7 @@ use quorate_proto::pb::v1::{self, Consistency, GetCharterRequest};
 use serde::Serialize;
 
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 
 /// The longest wait for the previous charter, because signing must also work offline.
@@ -130,8 +130,7 @@ pub(super) async fn diff(args: &DiffArgs, env: &Env) -> CommandResult {
     let draft = files::read_amendment(&args.charter)?.statement;
     let playbooks = playbooks(&args.comparison.playbooks, &draft)?;
     let old = args.comparison.predecessor(&draft, env).await?;
-    env.printer.print(&Review::of(&old, &draft, &playbooks))?;
-    Ok(Exit::Ok)
+    env.succeed(&Review::of(&old, &draft, &playbooks))
 }
 
 impl View for Review {

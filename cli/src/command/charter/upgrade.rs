@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::Submission;
 use super::shared::{self, Progress};
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 
 /// Arguments of `upgrade`.
@@ -117,8 +117,7 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let old = session.charter().await?;
     if old.version() == Version::LATEST {
-        env.printer.print(&UpgradeView::new(State::UpToDate, &old))?;
-        return Ok(Exit::Ok);
+        return env.succeed(&UpgradeView::new(State::UpToDate, &old));
     }
     let lost = upgrade::lagging(&session, &old).await?;
     upgrade::check_ready(&lost, &given_up(&old, &lost, args, env)?)?;
@@ -144,8 +143,7 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
             view.signed_by = shared::signers(&signed);
         }
     }
-    env.printer.print(&view)?;
-    Ok(Exit::Ok)
+    env.succeed(&view)
 }
 
 /// Returns the daemons that the operator gives up, by `--lost` or at a prompt. `--confirm` alone gives up

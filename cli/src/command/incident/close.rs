@@ -23,7 +23,7 @@ use serde::Serialize;
 use crate::args::Mutation;
 use crate::command::agent::{ActOf, send_act};
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
 
 /// The inputs and the path of the evidence file.
@@ -155,8 +155,7 @@ pub(super) async fn evidence(args: &FileArgs, env: &Env) -> CommandResult {
     let mut view = written(&checked, &found.path, None);
     let close = shell::quorate("incident close").argument(&args.incident);
     view.next_steps.push(close.option("--reason", "…").into());
-    env.printer.print(&view)?;
-    Ok(Exit::Ok)
+    env.succeed(&view)
 }
 
 /// Returns the reason with the signed-off checks. The list of checks comes from the verified log,
@@ -207,9 +206,7 @@ pub(super) async fn close(args: CloseArgs, env: &Env) -> CommandResult {
     };
     let answer: SubmitActResponse = send_act(&session, act, &args.mutation).await?;
     if args.mutation.dry_run {
-        env.printer.print(&answer)?;
-        return Ok(Exit::Ok);
+        return env.succeed(&answer);
     }
-    env.printer.print(&written(&checked, &path, answer.leaf_index))?;
-    Ok(Exit::Ok)
+    env.succeed(&written(&checked, &path, answer.leaf_index))
 }

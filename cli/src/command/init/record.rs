@@ -12,7 +12,7 @@ use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::redact;
 use quorate_node::systems::system_file::{self, SystemFile};
 use quorate_ops::deployment::{HostPort, NamedMember, check_cluster, member_endpoint};
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::join::{Cluster, Place, Query};
 use serde::{Deserialize, Serialize};
@@ -124,9 +124,7 @@ impl Record {
     /// Reads the file of `cluster` in `directory`.
     pub(in crate::command) fn read(directory: &Path, cluster: &ClusterId) -> Result<Self, Failure> {
         let path = directory.join(format!("cluster-{cluster}.toml"));
-        let invalid = |why: String| {
-            Failure::local(LocalReason::ConfigInvalid, format!("{}: {why}", path.display()))
-        };
+        let invalid = |why: String| Failure::config(format!("{}: {why}", path.display()));
         if !path.exists() {
             return Err(invalid("there is no such file to configure an agent from".to_owned()).help(
                 "add --deployment DIR, the directory that `quorate init` or `quorate join found` \
@@ -190,7 +188,7 @@ impl Record {
     fn parse<T: FromStr<Err: Display>>(&self, text: &str) -> Result<T, Failure> {
         text.parse().map_err(|why| {
             let message = format!("cluster-{}.toml: {text:?}: {why}", self.cluster);
-            Failure::local(LocalReason::ConfigInvalid, message)
+            Failure::config(message)
         })
     }
 }

@@ -262,8 +262,7 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     let mut view = granting.write(paths, grants)?;
     view.warnings.extend(warnings);
     enrol(&session, &signed.statement, &requests, key).await?;
-    env.printer.print(&view)?;
-    Ok(Exit::Ok)
+    env.succeed(&view)
 }
 
 /// Writes the grants of approved requests.
@@ -303,8 +302,7 @@ pub(super) async fn grant(args: &GrantArgs, env: &Env) -> CommandResult {
     if let Some(session) = &session {
         enrol(session, &signed.statement, &requests, args.key.as_deref()).await?;
     }
-    env.printer.print(&view)?;
-    Ok(Exit::Ok)
+    env.succeed(&view)
 }
 
 /// Combines the notes of a first charter with the founder's own signature, and verifies that enough

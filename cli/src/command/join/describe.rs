@@ -18,7 +18,7 @@ use super::draw_advice;
 use crate::command::init::cluster::ClusterArgs;
 use crate::command::init::record::Record;
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, View};
 
 /// The first agent's port after a coordinator's two default ports.
@@ -103,15 +103,14 @@ pub(super) fn cluster(args: &DescribeArgs, env: &Env) -> CommandResult {
         "quorate join approve REQUEST... --key KEY --key KEY".to_owned(),
     ];
     let file = record.write(&directory)?;
-    env.printer.print(&WrittenView {
+    env.succeed(&WrittenView {
         file,
         charter: None,
         choice: None,
         parties: Vec::new(),
         warnings,
         next_steps,
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 /// Returns the port after those of the described clusters, whose agents may share hosts.
@@ -171,13 +170,5 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
         format!("{grant} --note NOTE --note NOTE --key DIR/operator/key.pem"),
     ];
     let charter = Some(draft.charter.id().to_string());
-    env.printer.print(&WrittenView {
-        file,
-        charter,
-        choice: Some(choice),
-        parties,
-        warnings,
-        next_steps,
-    })?;
-    Ok(Exit::Ok)
+    env.succeed(&WrittenView { file, charter, choice: Some(choice), parties, warnings, next_steps })
 }

@@ -160,15 +160,14 @@ pub(super) fn request(args: RequestArgs, env: &Env) -> CommandResult {
             format!("{approve} --key KEY --key KEY  # and --replace ROLE/ID, if it replaces one");
         ("Next, send the request to an operator, who runs", vec![step])
     };
-    env.printer.print(&RequestView {
+    env.succeed(&RequestView {
         fingerprint: request.fingerprint().to_string(),
         roles: request.roles(),
         moved_aside,
         next_steps,
         heading,
         request: out,
-    })?;
-    Ok(Exit::Ok)
+    })
 }
 
 #[derive(Serialize)]
@@ -211,8 +210,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
     let offer = Offer::new(&args.dir, &grant, args.own.as_deref(), args.fingerprint.is_some())?;
     if args.dry_run {
         let accept = consent::command(&offer, &args.dir, &args.grant, args.own.as_deref());
-        env.printer.print(&OfferView::of(&offer, vec![accept]))?;
-        return Ok(Exit::Ok);
+        return env.succeed(&OfferView::of(&offer, vec![accept]));
     }
     if !offer.is_complete() {
         consent::take(&offer, args.confirm, env)?;

@@ -17,7 +17,7 @@ use quorate_ops::files::read_charter;
 use serde::Serialize;
 
 use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
 
 /// The start of a tlog-proof file.
@@ -151,8 +151,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
         file.take(limit)
             .read_to_end(&mut bytes)
             .map_err(|error| Failure::file(&args.file, error))?;
-        env.printer.print(&certificate(&bytes, charter, args.log.as_deref())?)?;
-        return Ok(Exit::Ok);
+        return env.succeed(&certificate(&bytes, charter, args.log.as_deref())?);
     }
     if File::begins(&begin) {
         let charter = charter.ok_or_else(|| {
@@ -162,8 +161,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
         })?;
         let bytes = quorate_platform::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
             .map_err(|error| Failure::file(&args.file, error))?;
-        env.printer.print(&evidence::verify(&bytes, charter, args.log.as_deref())?)?;
-        return Ok(Exit::Ok);
+        return env.succeed(&evidence::verify(&bytes, charter, args.log.as_deref())?);
     }
     if args.log.is_some() {
         return Err(Failure::usage("--log applies only to certificates and evidence files"));
@@ -172,8 +170,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
     let mut counts = Counts::default();
     let verified =
         audit::verify_export(file, &begin, &args.file, root, |_, leaf| counts.note(leaf.kind()))?;
-    env.printer.print(&log_view(&verified, root, &counts))?;
-    Ok(Exit::Ok)
+    env.succeed(&log_view(&verified, root, &counts))
 }
 
 /// Reads until the buffer is full or the file ends.

@@ -116,8 +116,8 @@ fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {
     let Some(path) = &subject.config else { return block_on(Box::pin(amend(subject, armed, env))) };
     let config = &Config::load(path).map_err(|error| service::refused(path, &error))?;
     let _lock = lock(path)?;
-    let gate = &Gate::of(config, Clock::system())
-        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
+    let gate =
+        &Gate::of(config, Clock::system()).map_err(|error| Failure::config(chain(&error)))?;
     let is_installed = path.canonicalize().is_ok_and(|path| path == Path::new(AGENT_CONFIG));
     let installer = subject.installer.as_deref();
     let installer = installer.or(is_installed.then_some(Path::new("quorate-install")));
@@ -160,8 +160,7 @@ async fn amend(subject: &Subject, armed: bool, env: &Env) -> CommandResult {
             .help("`quorate status` lists the clusters"));
     }
     if charter.is_watched(&cluster) != armed {
-        env.printer.print(&ModeView { cluster: cluster.to_string(), member: None, armed })?;
-        return Ok(Exit::Ok);
+        return env.succeed(&ModeView { cluster: cluster.to_string(), member: None, armed });
     }
     if armed {
         arm::check_hosts(&session, &charter, &cluster).await?;
