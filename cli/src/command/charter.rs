@@ -8,7 +8,7 @@ pub(super) mod upgrade;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_attest::charter::{Charter, Gate, Version};
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -219,26 +219,8 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
 
 /// Converts a charter to the API message, so that files and coordinators give the same output.
 fn message(signed: &Signed<Charter>) -> v1::Charter {
-    let charter = &signed.statement;
-    let clusters = charter.cluster.iter().map(|line| v1::CharterCluster {
-        name: line.name.to_string(),
-        adapter: line.adapter.to_string(),
-        fail_open: line.gate == Gate::Open,
-        members: charter.members(&line.name).map(|member| member.member.to_string()).collect(),
-        agents: charter.agents(&line.name).map(|agent| agent.key.to_string()).collect(),
-    });
-    v1::Charter {
-        epoch: charter.epoch.get(),
-        id: charter.id().to_string(),
-        leaf_index: 0,
-        origin: charter.origin.to_string(),
-        faults: charter.faults,
-        threshold: charter.threshold,
-        coordinators: charter.coordinator.iter().map(ToString::to_string).collect(),
-        operators: charter.operator.iter().map(|line| line.key.to_string()).collect(),
-        clusters: clusters.collect(),
-        note: if signed.lines.is_empty() { Vec::new() } else { signed.to_bytes() },
-    }
+    let note = if signed.lines.is_empty() { Vec::new() } else { signed.to_bytes() };
+    v1::Charter { note, ..v1::Charter::of(&signed.statement, 0) }
 }
 
 async fn show(args: &ShowArgs, env: &Env) -> CommandResult {

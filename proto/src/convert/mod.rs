@@ -3,6 +3,7 @@
 //! Signed statements are not converted. They are sent as exact bytes and parsed by
 //! `quorate-attest`.
 
+mod charter;
 mod preflight;
 mod reading;
 mod time;

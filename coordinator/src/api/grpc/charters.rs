@@ -136,7 +136,7 @@ impl Charters for Context {
         Ok(Response::new(AmendCharterResponse {
             charter: Some(pb::Charter {
                 note: signed.to_bytes(),
-                ..show::charter(&signed.statement, index.get())
+                ..pb::Charter::of(&signed.statement, index.get())
             }),
             old_operators: tallies.0,
             new_operators: tallies.1,
@@ -158,8 +158,8 @@ impl Context {
                     .is_some_and(|rest| rest.starts_with(b"\n"))
             });
             let mut shown = match known {
-                Some(known) => show::charter(&known.charter, index),
-                None => show::charter(&Signed::<Charter>::parse(&note).ok()?.statement, index),
+                Some(known) => pb::Charter::of(&known.charter, index),
+                None => pb::Charter::of(&Signed::<Charter>::parse(&note).ok()?.statement, index),
             };
             shown.note = if full { note } else { Vec::new() };
             Some(shown)

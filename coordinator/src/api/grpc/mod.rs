@@ -141,54 +141,43 @@ pub(crate) fn routes(
         proposals_server::ProposalsServer, quorum_server::QuorumServer,
         readings_server::ReadingsServer, status_server::StatusServer, votes_server::VotesServer,
     };
-    macro_rules! limited {
-        ($server:ident, $bytes:expr) => {
-            $server::new(context.clone())
-                .max_decoding_message_size($bytes)
-                .max_encoding_message_size(ANSWER_BYTES_MAX)
-        };
+    // Adds each service with the size of its largest request, and also returns their names.
+    macro_rules! add {
+        ($($server:ident: $bytes:expr,)*) => {{
+            let added = routes$(.add_service(
+                $server::new(context.clone())
+                    .max_decoding_message_size($bytes)
+                    .max_encoding_message_size(ANSWER_BYTES_MAX),
+            ))*;
+            (added, vec![$($server::<Context>::NAME),*])
+        }};
     }
     let (reporter, health) = tonic_health::server::health_reporter();
     quorate_platform::task::spawn(report_health(context.clone(), reporter));
-    let routes = routes
-        .add_service(limited!(AgentsServer, AGENT_BYTES_MAX))
-        .add_service(limited!(AutomationServer, SMALL_BYTES_MAX))
-        .add_service(limited!(ChartersServer, REQUEST_BYTES_MAX))
-        .add_service(limited!(EvidenceServer, REQUEST_BYTES_MAX))
-        .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
-        .add_service(limited!(HostsServer, SMALL_BYTES_MAX))
-        .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
-        .add_service(limited!(MarksServer, SMALL_BYTES_MAX))
-        .add_service(limited!(NotificationsServer, SMALL_BYTES_MAX))
-        .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
-        .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
-        .add_service(limited!(ReadingsServer, SMALL_BYTES_MAX))
-        .add_service(limited!(StatusServer, SMALL_BYTES_MAX))
-        .add_service(limited!(VotesServer, SMALL_BYTES_MAX))
-        .add_service(health);
+    let (routes, mut served) = add! {
+        AgentsServer: AGENT_BYTES_MAX,
+        AutomationServer: SMALL_BYTES_MAX,
+        ChartersServer: REQUEST_BYTES_MAX,
+        EvidenceServer: REQUEST_BYTES_MAX,
+        ExecutorsServer: SMALL_BYTES_MAX,
+        HostsServer: SMALL_BYTES_MAX,
+        LogServer: REQUEST_BYTES_MAX,
+        MarksServer: SMALL_BYTES_MAX,
+        NotificationsServer: SMALL_BYTES_MAX,
+        ProposalsServer: REQUEST_BYTES_MAX,
+        QuorumServer: SMALL_BYTES_MAX,
+        ReadingsServer: SMALL_BYTES_MAX,
+        StatusServer: SMALL_BYTES_MAX,
+        VotesServer: SMALL_BYTES_MAX,
+    };
+    let routes = routes.add_service(health);
     if !reflection {
         return Ok(routes);
     }
     // Only what this port serves: the coordinators' own services are in the same descriptors.
-    let served = [
-        AgentsServer::<Context>::NAME,
-        AutomationServer::<Context>::NAME,
-        ChartersServer::<Context>::NAME,
-        EvidenceServer::<Context>::NAME,
-        ExecutorsServer::<Context>::NAME,
-        pb::v1::grants_server::SERVICE_NAME,
-        HostsServer::<Context>::NAME,
-        LogServer::<Context>::NAME,
-        pb::v1::mailbox_server::SERVICE_NAME,
-        MarksServer::<Context>::NAME,
-        NotificationsServer::<Context>::NAME,
-        ProposalsServer::<Context>::NAME,
-        QuorumServer::<Context>::NAME,
-        ReadingsServer::<Context>::NAME,
-        StatusServer::<Context>::NAME,
-        VotesServer::<Context>::NAME,
-        "grpc.health.v1.Health",
-    ];
+    served.extend([pb::v1::grants_server::SERVICE_NAME, pb::v1::mailbox_server::SERVICE_NAME]);
+    served.sort_unstable();
+    served.push("grpc.health.v1.Health");
     let builder = || {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::FILE_DESCRIPTOR_SET)

@@ -419,29 +419,6 @@ pub(crate) fn head(certified: &Certified) -> pb::Head {
     }
 }
 
-/// A charter, without its note.
-pub(crate) fn charter(charter: &Charter, leaf_index: u64) -> pb::Charter {
-    let cluster = |line: &quorate_attest::charter::ClusterLine| pb::CharterCluster {
-        name: line.name.to_string(),
-        adapter: line.adapter.to_string(),
-        fail_open: !charter.fails_closed(&line.name),
-        members: charter.members(&line.name).map(|line| line.member.to_string()).collect(),
-        agents: charter.agents(&line.name).map(|line| line.key.to_string()).collect(),
-    };
-    pb::Charter {
-        epoch: charter.epoch.get(),
-        id: charter.id().to_string(),
-        leaf_index,
-        origin: charter.origin.to_string(),
-        faults: charter.faults,
-        threshold: charter.threshold,
-        coordinators: charter.coordinator.iter().map(ToString::to_string).collect(),
-        operators: charter.operator.iter().map(|line| line.key.to_string()).collect(),
-        clusters: charter.cluster.iter().map(cluster).collect(),
-        note: Vec::new(),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use quorate_attest::id::{Digest, ProposalId};

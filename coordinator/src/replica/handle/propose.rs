@@ -357,32 +357,13 @@ impl From<ProposeError> for WriteError {
 
 /// Maps the status of a failed call to the leader.
 fn forward_failed(status: Status) -> ProposeError {
+    use Code::{Cancelled, DeadlineExceeded, Unavailable, Unknown};
     let is_ours = !status.details().is_empty();
-    match status.code() {
-        // The call may have arrived before the connection broke.
-        Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded
-            if !is_ours =>
-        {
-            ProposeError::OutcomeUnknown { why: status.message().to_owned() }
-        }
-        Code::Ok
-        | Code::Cancelled
-        | Code::Unknown
-        | Code::InvalidArgument
-        | Code::DeadlineExceeded
-        | Code::NotFound
-        | Code::AlreadyExists
-        | Code::PermissionDenied
-        | Code::ResourceExhausted
-        | Code::FailedPrecondition
-        | Code::Aborted
-        | Code::OutOfRange
-        | Code::Unimplemented
-        | Code::Internal
-        | Code::Unavailable
-        | Code::DataLoss
-        | Code::Unauthenticated => ProposeError::Leader(Box::new(status)),
+    // The call may have arrived before the connection broke.
+    if !is_ours && matches!(status.code(), Unavailable | Unknown | Cancelled | DeadlineExceeded) {
+        return ProposeError::OutcomeUnknown { why: status.message().to_owned() };
     }
+    ProposeError::Leader(Box::new(status))
 }
 
 fn is_lease_expired(error: &ClientWriteError<TypeConfig>) -> bool {
