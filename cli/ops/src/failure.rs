@@ -217,6 +217,11 @@ impl Failure {
         Self::local(LocalReason::ConfigInvalid, message)
     }
 
+    /// Creates the failure for something that is in the way at `path`.
+    pub fn exists(path: &Path, why: &str) -> Self {
+        Self::local(LocalReason::FileExists, format!("{}: {why}", path.display()))
+    }
+
     /// Creates a verification failure.
     pub fn unverified(message: impl Into<String>) -> Self {
         Self::local(LocalReason::VerificationFailed, message)

@@ -155,8 +155,7 @@ pub fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         if error.kind() != std::io::ErrorKind::AlreadyExists {
             return Failure::file(path, error);
         }
-        let message = format!("{}: already exists and is not overwritten", path.display());
-        Failure::local(LocalReason::FileExists, message)
+        Failure::exists(path, "already exists and is not overwritten")
     })?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(|error| Failure::file(path, error))
 }

@@ -15,7 +15,7 @@ use super::check::{Checker, Summary};
 use super::format::{Kind, SECTION_BYTES_MAX, StagedFile, Writer};
 use super::{OnProgress, Progress, Stage};
 use crate::audit;
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::session::Session;
 
 /// The size at which a piece of the log is written.
@@ -61,8 +61,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
     if path.symlink_metadata().is_err() {
         return Ok(());
     }
-    let message = format!("{}: already exists and is not overwritten", path.display());
-    Err(Failure::local(LocalReason::FileExists, message).help("name a new file"))
+    Err(Failure::exists(path, "already exists and is not overwritten").help("name a new file"))
 }
 
 /// A backup that is being written. Every section is verified first.

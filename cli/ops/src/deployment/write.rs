@@ -23,7 +23,7 @@ use quorate_platform::key_file;
 use super::charter::{Keys, first};
 use super::verify::verify;
 use super::{Deployment, RecoveryTime, config};
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::{files, tls};
 
 /// A summary of the written deployment.
@@ -45,10 +45,8 @@ pub struct Written {
 /// The directory exists, a file cannot be written, or the charter or a configuration is invalid.
 pub fn write(deployment: &Deployment, directory: &Path) -> Result<Written, Failure> {
     if directory.exists() {
-        let message = format!("{}: already exists and is left unchanged", directory.display());
-        return Err(
-            Failure::local(LocalReason::FileExists, message).help("choose another directory")
-        );
+        return Err(Failure::exists(directory, "already exists and is left unchanged")
+            .help("choose another directory"));
     }
     let mut name = directory.file_name().map(ToOwned::to_owned).ok_or_else(|| {
         Failure::usage(format!("{}: is not a valid name for a new directory", directory.display()))

@@ -9,7 +9,7 @@ use quorate_attest::log_time::LogTime;
 
 use super::check::{Checked, Trust, check};
 use super::file::{FILE_BYTES_MAX, File};
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 
 /// The next step for a file that cannot be written, read or verified.
 const REMEDY: &str =
@@ -34,7 +34,7 @@ pub fn write(path: &Path, file: &File, trust: &Trust, now: LogTime) -> Result<Ch
         File::from_bytes(&found).is_ok_and(|found| found.without_heads() == file.without_heads());
     if !says_the_same {
         let why = "a different file exists there and is not overwritten";
-        return Err(Failure::local(LocalReason::FileExists, format!("{}: {why}", path.display()))
+        return Err(Failure::exists(path, why)
             .with("path", path.display())
             .help("move it away, or choose another path with --out FILE"));
     }

@@ -9,7 +9,7 @@ use quorate_platform::{file, key_file};
 use zeroize::Zeroizing;
 
 use super::{create, mismatch, read_edited, read_vkey};
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 
 /// The first word of a public key line.
 const ALGORITHM: &str = "ssh-ed25519";
@@ -29,8 +29,7 @@ pub fn import(source: &Path, name: KeyName, path: &Path) -> Result<VerifierKey, 
     let public = parse(&Zeroizing::new(read_edited(source)?), source)?;
     let vkey_path = key_file::vkey_path(path);
     if vkey_path.exists() {
-        let message = format!("{}: already exists and is not overwritten", vkey_path.display());
-        return Err(Failure::local(LocalReason::FileExists, message));
+        return Err(Failure::exists(&vkey_path, "already exists and is not overwritten"));
     }
     let line = format!("{ALGORITHM} {} {name}\n", Base64::encode_string(&blob(&public)));
     let vkey = VerifierKey::new(name, KeyType::Note, public);

@@ -24,7 +24,7 @@ use quorate_proto::names::last;
 
 use super::collection::{self, Collection, Log, LostLeaf};
 use super::host::{Host, refused};
-use crate::failure::{Failure, LocalReason, chain};
+use crate::failure::{Failure, chain};
 use crate::files::{self, AGENT_CONFIG};
 
 /// The time that a running coordinator gets to notice its suspension and close its store.
@@ -364,9 +364,7 @@ fn head_of_export(path: &Path, log: &Log) -> Result<CosignedHead, Failure> {
 /// Checks that the copy can be written, and would replace at most an earlier collection.
 fn check_out(out: &Path) -> Result<(), Failure> {
     if out.exists() && !collection::is_collection(out) {
-        let message =
-            format!("{}: exists, is no collection, and is not overwritten", out.display());
-        return Err(Failure::local(LocalReason::FileExists, message));
+        return Err(Failure::exists(out, "exists, is no collection, and is not overwritten"));
     }
     file::check_writable(file::parent(out)).map_err(|why| Failure::file(out, why))
 }

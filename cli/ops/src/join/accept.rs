@@ -89,8 +89,8 @@ pub fn create_store(config: &Path) -> Result<(), Failure> {
         return Err(used(&loaded.cosign_key));
     }
     if has_files(&loaded.data_dir) {
-        let message = format!("{}: is not empty and is left unchanged", loaded.data_dir.display());
-        return Err(Failure::local(LocalReason::FileExists, message).help("move its files aside"));
+        return Err(Failure::exists(&loaded.data_dir, "is not empty and is left unchanged")
+            .help("move its files aside"));
     }
     quorate_coordinator::storage::create(config).map_err(|error| failed(&error))
 }

@@ -14,7 +14,7 @@ use quorate_platform::key_file;
 
 use super::party_folder::{OwnAuthority, record_party};
 use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request};
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 use crate::signing::Signer;
 use crate::{clock, files, tls};
 
@@ -71,8 +71,9 @@ pub fn request(
     let wanted = wanted.into_iter().filter(|(_, is_wanted)| *is_wanted);
     let folders: Vec<PathBuf> = wanted.map(|(role, _)| directory.join(role.as_str())).collect();
     if is_other_file(out) {
-        let message = format!("{}: exists and is not a join request", out.display());
-        return Err(Failure::local(LocalReason::FileExists, message).help("choose another --out"));
+        return Err(
+            Failure::exists(out, "exists and is not a join request").help("choose another --out")
+        );
     }
     let moved = make_room(&folders, roles.move_aside)?;
     let made = generate(directory, network, roles).and_then(|request| {
@@ -120,9 +121,7 @@ fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Fail
     };
     let taken: Vec<&PathBuf> = folders.iter().filter(|folder| !is_free(folder)).collect();
     for folder in &taken {
-        let exists = |why: &str| {
-            Failure::local(LocalReason::FileExists, format!("{}: {why}", folder.display()))
-        };
+        let exists = |why: &str| Failure::exists(folder, why);
         if !move_aside {
             return Err(exists("already exists and is left unchanged").help(
                 "to replace it, stop its daemon and any member that keeps data in it, and add \

@@ -13,7 +13,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Domain, KeyName, NetworkName};
 
 use super::materials::{AUTHORITY_FOLDER, AUTHORITY_KEY};
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
 use crate::files;
 use crate::tls::{self, Authority};
 
@@ -45,8 +45,7 @@ impl OwnAuthority {
         if !folder.exists() {
             symlink(resolved(existing)?, &folder).map_err(|error| Failure::file(&folder, error))?;
         } else if tls::authority_certificate(&folder)? != given.certificate {
-            let message = format!("{}: holds another authority than --authority", folder.display());
-            return Err(Failure::local(LocalReason::FileExists, message)
+            return Err(Failure::exists(&folder, "holds another authority than --authority")
                 .help("move it aside, or choose another directory"));
         }
         Ok(given)

@@ -20,8 +20,8 @@ const DAY_SECONDS: u64 = 86_400;
 pub fn create_authority(directory: &Path, network: &NetworkName) -> Result<Authority, Failure> {
     let (certificate, key) = (directory.join(AUTHORITIES), directory.join(AUTHORITY_KEY));
     if let Some(existing) = [&certificate, &key].into_iter().find(|path| path.exists()) {
-        let message = format!("{}: already exists and is not overwritten", existing.display());
-        return Err(Failure::local(LocalReason::FileExists, message).help("choose a new directory"));
+        return Err(Failure::exists(existing, "already exists and is not overwritten")
+            .help("choose a new directory"));
     }
     let authority = Authority::new(network).map_err(|error| Failure::file(&key, chain(&error)))?;
     key_file::create_directory(directory)?;

@@ -7,7 +7,7 @@ use clap::Args;
 use quorate_attest::text::Statement as _;
 use quorate_ops::amendment::describe_parties;
 use quorate_ops::deployment::{PORT_DEFAULT, warning_lines};
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use quorate_ops::join::{Draft, Query};
 use quorate_ops::{files, tls};
 use quorate_proto::shell;
@@ -127,10 +127,8 @@ fn next_agent_port(directory: &Path) -> u16 {
 /// Drafts the first charter, and creates the deployment's directory.
 pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
     if args.dir.exists() {
-        let message = format!("{}: already exists and is left unchanged", args.dir.display());
-        return Err(
-            Failure::local(LocalReason::FileExists, message).help("choose another directory")
-        );
+        return Err(Failure::exists(&args.dir, "already exists and is left unchanged")
+            .help("choose another directory"));
     }
     let requests = read_requests(&args.requests, env)?;
     let network = requests.first().ok_or_else(|| Failure::usage("no request"))?.network();
