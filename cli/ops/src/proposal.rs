@@ -21,8 +21,7 @@ use quorate_attest::text::Statement;
 use quorate_node::voter::vote::Abstention;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
-    GetProposalRequest, ListFactsRequest, ListProposalsRequest, ListProposalsResponse, Proposal,
-    ProposalState, View,
+    GetProposalRequest, ListProposalsRequest, ListProposalsResponse, Proposal, ProposalState, View,
 };
 
 use crate::failure::Failure;
@@ -120,13 +119,8 @@ pub async fn abstentions(proposal: &Proposal, session: &Session) -> Result<Vec<S
     if proposal.state() != ProposalState::Open || missing.is_empty() {
         return Ok(Vec::new());
     }
-    let request = ListFactsRequest {
-        cluster: proposal.cluster.clone(),
-        consistency: session.consistency,
-        ..ListFactsRequest::default()
-    };
     let mut lines = Vec::new();
-    for fact in session.client.list_facts(request).await?.facts {
+    for fact in session.facts(&proposal.cluster, session.consistency).await?.facts {
         let is_reason =
             fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
         if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {

@@ -17,8 +17,8 @@ use quorate_platform::identity::Identity;
 use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{Client, Endpoint, Transport};
 use quorate_proto::pb::v1::{
-    Consistency, Fact, GetCharterRequest, ListFactsRequest, ListIncidentsRequest,
-    ListIncidentsResponse, View,
+    Consistency, Fact, GetCharterRequest, ListFactsRequest, ListFactsResponse,
+    ListIncidentsRequest, ListIncidentsResponse, View,
 };
 
 use crate::failure::{Failure, chain};
@@ -312,6 +312,17 @@ impl Session {
             ..ListFactsRequest::default()
         };
         Ok(self.client.list_facts(request).await?.facts)
+    }
+
+    /// Lists the facts and notes of all agents of `cluster`.
+    pub(crate) async fn facts(
+        &self,
+        cluster: &str,
+        consistency: i32,
+    ) -> Result<ListFactsResponse, Failure> {
+        let cluster = cluster.to_owned();
+        let request = ListFactsRequest { cluster, consistency, ..ListFactsRequest::default() };
+        Ok(self.client.list_facts(request).await?)
     }
 
     /// Returns the named cluster, or else the context's, or else the charter's only one.

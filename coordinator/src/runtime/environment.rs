@@ -66,12 +66,6 @@ impl Environment {
             listen: Arc::new(listen),
         }
     }
-
-    /// Replaces the clock.
-    #[must_use]
-    pub fn with_clock(self, clock: Clock) -> Self {
-        Self { clock, ..self }
-    }
 }
 
 /// The length of the kernel's queue of connections that are not accepted yet.

@@ -5,7 +5,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::closing::is_genuine;
 use quorate_attest::id::ClusterId;
 use quorate_attest::signed::Signed;
-use quorate_proto::pb::v1::{Consistency, ListFactsRequest};
+use quorate_proto::pb::v1::Consistency;
 
 use crate::failure::Failure;
 use crate::session::Session;
@@ -16,13 +16,9 @@ pub async fn observations(
     charter: &Charter,
     cluster: &ClusterId,
 ) -> Result<Vec<Observe>, Failure> {
-    let request = ListFactsRequest {
-        cluster: cluster.to_string(),
-        // Unchanged observations are not replicated, so only a stale read returns them.
-        consistency: Consistency::Stale.into(),
-        ..ListFactsRequest::default()
-    };
-    Ok(verified(charter, cluster, &session.client.list_facts(request).await?.notes))
+    // Unchanged observations are not replicated, so only a stale read returns them.
+    let notes = session.facts(cluster.as_str(), Consistency::Stale.into()).await?.notes;
+    Ok(verified(charter, cluster, &notes))
 }
 
 fn verified(charter: &Charter, cluster: &ClusterId, notes: &[Vec<u8>]) -> Vec<Observe> {

@@ -10,7 +10,6 @@ use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_node::playbook::Playbook;
-use quorate_proto::pb::v1::ListFactsRequest;
 use quorate_proto::planner::{Declare, StopEvidence};
 
 use super::console::Console;
@@ -167,13 +166,8 @@ impl Intent {
         cluster: &ClusterId,
     ) -> Result<(), Failure> {
         if self.declare.needs_facts() {
-            let request = ListFactsRequest {
-                cluster: cluster.to_string(),
-                consistency: session.consistency,
-                ..ListFactsRequest::default()
-            };
-            self.declare =
-                self.declare.looked_up(&session.client.list_facts(request).await?.facts)?;
+            let facts = session.facts(cluster.as_str(), session.consistency).await?.facts;
+            self.declare = self.declare.looked_up(&facts)?;
         }
         Ok(())
     }

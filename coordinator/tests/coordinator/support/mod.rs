@@ -196,7 +196,7 @@ impl Deployment {
         let mut config = Config::load(&self.configs[&id]).unwrap();
         change(&mut config);
         let clock = Clock::shifted(Arc::clone(&self.shifts[&id]));
-        Coordinator::start_on(config, Environment::machine().with_clock(clock)).await
+        Coordinator::start_on(config, Environment { clock, ..Environment::machine() }).await
     }
 
     /// Starts all and waits until everybody is ready.

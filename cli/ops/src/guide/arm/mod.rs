@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::watch::{HOST_FACT, HostMode};
-use quorate_proto::pb::v1::{Consistency, Fact, ListFactsRequest};
+use quorate_proto::pb::v1::{Consistency, Fact};
 
 use crate::advice::ungated_hosts;
 use crate::amendment;
@@ -29,12 +29,7 @@ async fn modes(
     charter: &Charter,
     cluster: &ClusterId,
 ) -> Result<BTreeMap<MemberId, HostMode>, Failure> {
-    let request = ListFactsRequest {
-        cluster: cluster.to_string(),
-        consistency: Consistency::Linearizable.into(),
-        ..ListFactsRequest::default()
-    };
-    let facts = session.client.list_facts(request).await?.facts;
+    let facts = session.facts(cluster.as_str(), Consistency::Linearizable.into()).await?.facts;
     let mut modes = BTreeMap::new();
     for line in charter.agents(cluster) {
         let is_own = |it: &&Fact| it.key == HOST_FACT && it.agent == line.key.name().as_str();
