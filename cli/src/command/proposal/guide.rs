@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::exit::Exit;
 use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
@@ -23,6 +22,7 @@ use quorate_proto::pb::v1::{
 use crate::args::Confirmation;
 use crate::command::parse::typed_words;
 use crate::confirm;
+use crate::exit::Exit;
 use crate::output::time::parse_span;
 
 /// Options of a command that leads through one decision.
