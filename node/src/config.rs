@@ -295,7 +295,7 @@ impl Config {
             data_dir: &self.data_dir,
             execute: self.execute,
             charter: Some(&self.charter),
-            validator_keys: self.evidence.as_ref().map(|it| it.keys()),
+            validator_keys: self.evidence.as_ref().map(|it| &it.keys),
         }
     }
 

@@ -377,6 +377,19 @@ pub struct Description {
     pub gaps: Vec<String>,
 }
 
+impl Description {
+    /// Describes an adapter whose preconditions are evidence enough for every kind that it executes.
+    pub(crate) fn judging(system: &str, kinds: &[Kind], gaps: &[&str]) -> Self {
+        Self { judges: kinds.to_vec(), ..Self::not_judging(system, kinds, gaps) }
+    }
+
+    /// Describes an adapter whose preconditions justify no vote.
+    pub(crate) fn not_judging(system: &str, kinds: &[Kind], gaps: &[&str]) -> Self {
+        let gaps = gaps.iter().map(ToString::to_string).collect();
+        Self { system: system.to_owned(), kinds: kinds.to_vec(), judges: Vec::new(), gaps }
+    }
+}
+
 /// The reason why an action could not be prepared. Nothing was touched.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the fields are the facts that the message shows")]
@@ -417,9 +430,10 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns its capabilities and limitations.
     fn describe(&self) -> Description;
 
-    /// Returns the parameters that it reads. Playbooks are checked against them.
-    fn parameters(&self) -> Parameters {
-        Parameters::UNTOLD
+    /// Returns the parameters that it reads, unless they are those that the registry has for its table.
+    /// Playbooks are checked against them.
+    fn parameters(&self) -> Option<Parameters> {
+        None
     }
 
     /// Checks the parameters that a playbook's step fixes against this adapter's configuration.

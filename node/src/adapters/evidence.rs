@@ -27,8 +27,8 @@ enum Verifier {
 #[derive(Debug, Clone)]
 pub struct EvidenceCheck {
     verifier: Verifier,
-    offences: PathBuf,
-    keys: BTreeMap<MemberId, String>,
+    pub(crate) offences: PathBuf,
+    pub(crate) keys: BTreeMap<MemberId, String>,
 }
 
 impl EvidenceCheck {
@@ -52,11 +52,6 @@ impl EvidenceCheck {
             }
         };
         Ok(Self { verifier, offences: data_dir.join(OFFENCES_FILE), keys })
-    }
-
-    /// Returns the validators' public keys, as the table spells them.
-    pub(crate) const fn keys(&self) -> &BTreeMap<MemberId, String> {
-        &self.keys
     }
 
     /// Returns the operator's program that verifies evidence, if one does.
@@ -86,10 +81,5 @@ impl EvidenceCheck {
                 hook::ask(program, target, (digest, content), deadline).await
             }
         }
-    }
-
-    /// Returns the path of the file that lists the offences that this agent has voted on.
-    pub(crate) fn offences(&self) -> &Path {
-        &self.offences
     }
 }

@@ -93,7 +93,7 @@ pub(super) fn is_capability(name: &str) -> bool {
 /// Returns the parameters of `kind` for the named adapter; `None` if it does not execute that kind.
 #[must_use]
 pub fn carrier_of(name: &str, kind: Kind) -> Option<Carrier> {
-    let (.., parameters) = all().find(|(known, ..)| *known == name)?;
+    let parameters = parameters_of(name)?;
     let carrier = Carrier { name: name.to_owned(), parameters };
     parameters.kinds.contains(&kind).then_some(carrier)
 }
@@ -141,7 +141,7 @@ pub fn build(
             known: all().map(|(name, ..)| name).collect::<Vec<_>>().join(", "),
         })?;
         if name == data::NAME {
-            adapters = adapters.with_data(data::Data::new(site, &table)?);
+            adapters.data = Some(Arc::new(data::Data::new(site, &table)?));
         }
         if name == "fence" {
             // The adapter registers the same programs.
@@ -174,6 +174,11 @@ pub fn build(
         Some(backups) => adapters.with(Arc::new(data::drill::TestRestore::new(backups))),
         None => adapters,
     })
+}
+
+/// Returns the parameters that the adapter of the table `name` reads.
+pub(super) fn parameters_of(name: &str) -> Option<Parameters> {
+    all().find(|(known, ..)| *known == name).map(|(.., parameters)| parameters)
 }
 
 #[cfg(test)]

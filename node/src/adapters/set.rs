@@ -12,10 +12,12 @@ use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
 
 use super::EvidenceCheck;
-use super::registry::is_capability;
+use super::registry::{is_capability, parameters_of};
 use crate::action::chain::Chain;
 use crate::action::role::{ClusterView, MemberControl, Starts};
-use crate::action::{Adapter, Carrier, Description, DiskOpener, MemberReader, PrepareRefused};
+use crate::action::{
+    Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused,
+};
 use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
 use crate::host::program::Program;
@@ -37,7 +39,7 @@ pub struct Adapters {
     /// The tables `[adapter.NAME]` there are.
     tables: BTreeSet<String>,
     /// The host and the data directory of this agent's member.
-    place: Option<(Word, Word)>,
+    pub(crate) place: Option<(Word, Word)>,
     /// The facts `address <member> <host>` of the configuration.
     addresses: BTreeSet<Fact>,
     /// The other members, if this agent can ban.
@@ -173,12 +175,9 @@ impl Adapters {
                 listed.adapter.roles().cluster?.joiner(gate)?,
             ))
         });
-        let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
+        let mut readmit = ReadmitAdapter::new(member, gate.clone());
+        readmit.joiner = joiner;
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
-    }
-
-    pub(super) fn with_data(self, data: Data) -> Self {
-        Self { data: Some(Arc::new(data)), ..self }
     }
 
     /// Returns the member's backups, if `[adapter.data]` names a store.
@@ -245,11 +244,6 @@ impl Adapters {
     /// charter's address in place of one that has changed.
     pub fn addresses(&self) -> impl Iterator<Item = &Fact> {
         self.addresses.iter()
-    }
-
-    /// Returns the host and the directory that a readmission of this agent's member must name.
-    pub(crate) const fn place(&self) -> Option<&(Word, Word)> {
-        self.place.as_ref()
     }
 
     fn add(mut self, table: Option<&str>, adapter: &Arc<dyn Adapter>) -> Self {
@@ -333,8 +327,10 @@ impl Adapters {
     /// Returns the adapter that executes `kind` here, and its parameters.
     #[must_use]
     pub(crate) fn carrier(&self, kind: Kind) -> Option<Carrier> {
-        let adapter = &self.by_kind.get(&kind)?.adapter;
-        Some(Carrier { name: adapter.describe().system, parameters: adapter.parameters() })
+        let AdapterEntry { table, adapter } = self.by_kind.get(&kind)?;
+        let registered = || table.as_deref().and_then(parameters_of);
+        let parameters = adapter.parameters().or_else(registered).unwrap_or(Parameters::UNTOLD);
+        Some(Carrier { name: adapter.describe().system, parameters })
     }
 
     /// Returns each adapter's description, by system.

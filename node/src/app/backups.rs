@@ -67,11 +67,8 @@ impl Running {
             quorum: Arc::clone(&shared.quorum),
             view: shared.view.clone(),
         };
-        let stop = self.stop.clone();
-        self.spawn("backups", async move {
-            let all = async { tokio::join!(schedule.recorder.run(), schedule.run(), report) };
-            stop.run_until_cancelled(Box::pin(all)).await;
-            Ok(())
+        self.until_stopped("backups", async move {
+            tokio::join!(schedule.recorder.run(), schedule.run(), report);
         });
     }
 }

@@ -42,10 +42,8 @@ impl Running {
         }
         let saving = adapters.agent().confirmations().clone().keep_saved();
         let both = futures::future::join(saving, futures::future::join_all(tests));
-        let stop = self.stop.clone();
-        self.spawn("checks", async move {
-            stop.run_until_cancelled(both).await;
-            Ok(())
+        self.until_stopped("checks", async move {
+            both.await;
         });
     }
 }

@@ -66,11 +66,7 @@ impl Running {
                 }
             }
         };
-        let stop = self.stop.clone();
-        self.spawn("parties", async move {
-            stop.run_until_cancelled(following).await;
-            Ok(())
-        });
+        self.until_stopped("parties", following);
     }
 }
 

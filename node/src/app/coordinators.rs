@@ -25,7 +25,7 @@ const LOOK_AGAIN: Duration = Duration::from_secs(2);
 /// The agent's connections to the coordinators.
 pub(super) struct Coordinators {
     /// The client that the rest of the agent shares.
-    client: Client,
+    pub(super) client: Client,
     transport: Transport,
     /// The pinned charter's coordinators. The verified log may not have reached that charter yet.
     pinned: Directory,
@@ -44,10 +44,6 @@ impl Coordinators {
         let coordinators = Self { client, transport, pinned: Directory::of(pinned), incarnation };
         coordinators.add(&coordinators.pinned);
         Ok(coordinators)
-    }
-
-    pub(super) fn client(&self) -> Client {
-        self.client.clone()
     }
 
     /// Keeps one tail for each coordinator, so that none of them can hide the log. Runs until `stop`.

@@ -45,7 +45,7 @@ impl Running {
         shared: &AgentHandles,
         link: Link,
     ) {
-        let (config, tls, stop) = (config.clone(), self.reloader.tls.clone(), self.stop.clone());
+        let (config, tls) = (config.clone(), self.reloader.tls.clone());
         let (adapters, view, clock) =
             (shared.adapters.clone(), shared.view.clone(), shared.clock.clone());
         let answer = async move {
@@ -77,10 +77,7 @@ impl Running {
                 tokio::time::sleep(took.clamp(PAUSE.0, PAUSE.1)).await;
             }
         };
-        self.spawn("inspection", async move {
-            stop.run_until_cancelled(Box::pin(answer)).await;
-            Ok(())
-        });
+        self.until_stopped("inspection", answer);
     }
 }
 

@@ -196,13 +196,13 @@ impl Agent {
         tell_gaps(&adapters);
         adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
-        let link = Link::new(coordinators.client());
+        let link = Link::new(coordinators.client.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
         tls.follow_charter(&charter.statement);
         tls.follow_charter(&newest);
         steps::warn(&shelf, (&newest, &config.cluster), &adapters);
         let identity = parts::host_identity(&config, &signer, &charter.statement);
-        let (client, known) = (coordinators.client(), (&newest, &trust.view()));
+        let (client, known) = (coordinators.client.clone(), (&newest, &trust.view()));
         let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
         let is_new = first_start::is_new_agent(&config, &journal);
         open_checks(&config, &newest, &adapters, is_new);
@@ -231,11 +231,9 @@ impl Agent {
         let gate = Gatekeeper::bind(context, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding))
-            .explaining(stopper.brake.obstacle())
+            .answering(stopper.brake.obstacle(), offline.wait(), adapters.clone())
             .for_fenceable(config.is_fenceable())
-            .identified(identity.clone())
-            .reading(adapters.clone())
-            .confirming(offline.wait());
+            .identified(identity.clone());
 
         let mut running = Running {
             stop: CancellationToken::new(),
@@ -383,19 +381,14 @@ impl Running {
         link: Link,
         identity: HostIdentity,
     ) {
-        let (stop, following) =
-            (self.stop.clone(), link.clone().follow_charter(executor.view.clone()));
+        let following = link.clone().follow_charter(executor.view.clone());
         let preferring =
             Box::pin(link.clone().prefer_own_party(executor.name.clone(), executor.view.clone()));
-        self.spawn("coordinators", async move {
-            let both = async {
-                tokio::select! {
-                    () = following => {}
-                    () = preferring => {}
-                }
-            };
-            stop.run_until_cancelled(both).await;
-            Ok(())
+        self.until_stopped("coordinators", async move {
+            tokio::select! {
+                () = following => {}
+                () = preferring => {}
+            }
         });
         let preflighter = Preflighter::new(&executor, link, &stopper.data_dir).identified(identity);
         let stop = self.stop.clone();

@@ -86,24 +86,13 @@ impl OfflineTasks {
     ) {
         let Self { server, statements, permits, client, place, key_file, confirmer } = self;
         let (peers, identity) = (confirmer.peers.clone(), confirmer.identity.clone());
-        let (stop, wait, view) = (running.stopper(), confirmer.wait.clone(), shared.view.clone());
-        running.spawn("hosts", async move {
-            stop.run_until_cancelled(Box::pin(confirmer.run(view))).await;
-            Ok(())
-        });
-        let stop = running.stopper();
-        running.spawn("permits", async move {
-            stop.run_until_cancelled(Box::pin(log_permits(permits, client))).await;
-            Ok(())
-        });
+        let wait = confirmer.wait.clone();
+        running.until_stopped("hosts", confirmer.run(shared.view.clone()));
+        running.until_stopped("permits", log_permits(permits, client));
         let Some(server) = server else { return };
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
         let giver = giver.among(peers).identified(identity, key_file);
         let giver = giver.reading_from(shared.adapters.agent().clone());
-        let stop = running.stopper();
-        running.spawn("statements", async move {
-            stop.run_until_cancelled(server.run(giver.on_host(place), wait, telemetry)).await;
-            Ok(())
-        });
+        running.until_stopped("statements", server.run(giver.on_host(place), wait, telemetry));
     }
 }

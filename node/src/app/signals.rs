@@ -17,7 +17,7 @@ impl Running {
         &mut self,
         (config, settings): (&Config, SignalsConfig),
         shared: &mut AgentHandles,
-        shelf: Registry,
+        mut shelf: Registry,
     ) -> Registry {
         let (signals, results) = watch::channel(Signals::default());
         let around = Surroundings {
@@ -46,12 +46,13 @@ impl Running {
         }
         let (sensor, timeline) =
             Sensor::new(around, (config, settings), shared.adapters.clone(), shelf.clone());
-        shared.records = shared.records.clone().with_timeline(timeline);
+        shared.records.timeline = Some(timeline);
         self.until_stopped("signals", sensor.run());
-        shelf.with_signals(results)
+        shelf.signals = Some(results);
+        shelf
     }
 
-    fn until_stopped(
+    pub(super) fn until_stopped(
         &mut self,
         part: &'static str,
         task: impl Future<Output = ()> + Send + 'static,

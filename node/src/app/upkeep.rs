@@ -50,10 +50,6 @@ impl Running {
                 tokio::time::sleep(EVERY).await;
             }
         };
-        let stop = self.stop.clone();
-        self.spawn("upkeep", async move {
-            let _stopped: Option<()> = stop.run_until_cancelled(Box::pin(upkeep)).await;
-            Ok(())
-        });
+        self.until_stopped("upkeep", upkeep);
     }
 }

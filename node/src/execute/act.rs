@@ -192,7 +192,8 @@ impl Executor {
             let member = &history.charter().agent(&self.name)?.member;
             history.cluster(&self.cluster)?.standing.readmitted.get(member)
         });
-        let Some((readmitted, (_, directory))) = readmitted.zip(self.adapters.place()) else {
+        let Some((readmitted, (_, directory))) = readmitted.zip(self.adapters.place.as_ref())
+        else {
             return;
         };
         let gate =

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::certificate::{HeadRelation, OutsideWindow, judge_window, relate_heads};
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
@@ -27,13 +26,6 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 const UPGRADE_PENDING: &str = "the charter's rules are too old to act by; run `quorate upgrade`, and propose the action again";
 
-/// Whether a decision's time to start is over.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum StartExpiry {
-    Yes,
-    No,
-}
-
 /// Whether an order goes on with what the journal shows as started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Resumption {
@@ -48,7 +40,7 @@ pub(super) enum StartCheck {
     /// Not now, or it is not for the journal at all.
     NotNow(Settled),
     /// Never: it is settled by a report that says so.
-    Never(Answer, String),
+    Never(String),
 }
 
 impl Executor {
@@ -91,7 +83,7 @@ impl Executor {
         let standing = view.standing(decision, order.certificate.leaf, &self.name, now);
         let is_recovered = decision.origin != *history.origin();
         if is_recovered && standing == DecisionStatus::OtherEpoch && resumes == Resumption::No {
-            return StartCheck::Never(Answer::RefusedPrecondition, RECOVERED.to_owned());
+            return StartCheck::Never(RECOVERED.to_owned());
         }
         // Any entry can turn a proposal that old rules have approved into a decision. Declining it frees
         // the slot for the upgrade (*authority*).
@@ -100,15 +92,15 @@ impl Executor {
             && matches!(standing, DecisionStatus::InForce | DecisionStatus::Paused { .. })
             && !mutant::is("old-rules-start-actions")
         {
-            return StartCheck::Never(Answer::RefusedPrecondition, UPGRADE_PENDING.to_owned());
+            return StartCheck::Never(UPGRADE_PENDING.to_owned());
         }
-        let expired = if now > decision.expires { StartExpiry::Yes } else { StartExpiry::No };
-        if let Some(may) = by_standing(&standing, expired, resumes) {
+        let has_expired = now > decision.expires;
+        if let Some(may) = by_standing(&standing, has_expired, resumes) {
             return may;
         }
         if decision.continues.is_some() && begun.is_none() {
             let why = "this journal shows nothing to continue".to_owned();
-            return StartCheck::Never(Answer::RefusedPrecondition, why);
+            return StartCheck::Never(why);
         }
         // 11: the window, by this machine's clock.
         let window =
@@ -130,7 +122,7 @@ impl Executor {
                 }))
             }
             Err(late @ (OutsideWindow::Expired { .. } | OutsideWindow::OtherEpoch { .. })) => {
-                StartCheck::Never(Answer::RefusedPrecondition, format!("OUTSIDE_WINDOW: {late}"))
+                StartCheck::Never(format!("OUTSIDE_WINDOW: {late}"))
             }
         }
     }
@@ -193,13 +185,13 @@ impl Executor {
                 "{} was not verified as complete, so no member joins it",
                 declaration.survivor
             );
-            StartCheck::Never(Answer::RefusedPrecondition, why)
+            StartCheck::Never(why)
         })
     }
 
     /// 7, second half: the plan computed here is the one that was voted on, and an adapter does it.
     fn by_plan(&self, charter: &Charter, order: &VerifiedDecision) -> StartCheck {
-        let never = |why: String| StartCheck::Never(Answer::RefusedPrecondition, why);
+        let never = StartCheck::Never;
         let proposal = &order.decision().proposal;
         let Some(line) = charter.cluster(&proposal.cluster) else {
             return never("the charter no longer has this cluster".into());
@@ -231,7 +223,7 @@ impl Executor {
 /// Decides from the log alone, or returns `None` if the window and the plan must be checked too.
 fn by_standing(
     standing: &DecisionStatus,
-    expired: StartExpiry,
+    has_expired: bool,
     resumes: Resumption,
 ) -> Option<StartCheck> {
     let says = || explain(standing);
@@ -242,13 +234,9 @@ fn by_standing(
             Resumption::Yes,
         ) => Some(StartCheck::Start),
         (DecisionStatus::InForce, Resumption::No) => None,
-        (DecisionStatus::OtherEpoch, Resumption::No) => {
-            Some(StartCheck::Never(Answer::RefusedPrecondition, says()))
-        }
+        (DecisionStatus::OtherEpoch, Resumption::No) => Some(StartCheck::Never(says())),
         // Refuse an action that waited until its expiry, or the slot would never be freed.
-        (DecisionStatus::Paused { .. }, _) if expired == StartExpiry::Yes => {
-            Some(StartCheck::Never(Answer::RefusedPrecondition, says()))
-        }
+        (DecisionStatus::Paused { .. }, _) if has_expired => Some(StartCheck::Never(says())),
         (DecisionStatus::Stale, Resumption::No)
         | (DecisionStatus::Paused { .. } | DecisionStatus::NothingKnown, _) => {
             Some(StartCheck::NotNow(Settled::Waits(says())))

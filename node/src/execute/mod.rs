@@ -222,9 +222,7 @@ impl Executor {
         let order = VerifiedDecision { wait, ..order };
         // 7 again, 10 and 11: plan and adapter; freshness, later leaves, pause; the window.
         let may = match (self.may_start(&order, begun.as_ref()), obstacle) {
-            (StartCheck::Start, Some(why)) => {
-                StartCheck::Never(Answer::RefusedPrecondition, why.to_owned())
-            }
+            (StartCheck::Start, Some(why)) => StartCheck::Never(why.to_owned()),
             (may, _) => may,
         };
         if let StartCheck::NotNow(settled) = may {
@@ -236,11 +234,11 @@ impl Executor {
         if let Some(begun) = begun {
             return self.go_on(&order, &begun, may).await;
         }
-        if let StartCheck::Never(answer, why) = may {
-            return self.refuse(&order, answer, &why).await;
+        if let StartCheck::Never(why) = may {
+            return self.refuse(&order, &why).await;
         }
         if let Some(why) = Box::pin(self.refusal_by_owner(&order, None)).await {
-            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+            return self.refuse(&order, &why).await;
         }
         // Witness and preconditions, taken before; then the claim, confirmed by the quorum.
         let mut prepared = match self.prepare_with_retries(&order).await {
@@ -250,14 +248,14 @@ impl Executor {
             }
             // Declining frees the slot and puts the cause on record.
             Err(PrepareError::Waits(why) | PrepareError::Never(why)) => {
-                return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+                return self.refuse(&order, &why).await;
             }
         };
         if let Some(why) = Box::pin(self.refusal_by_owner(&order, Some(&prepared))).await {
-            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+            return self.refuse(&order, &why).await;
         }
         if let Err(why) = Box::pin(self.check_still_off(&order)).await {
-            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+            return self.refuse(&order, &why).await;
         }
         if let GateWait::Skipped(grounds) = &order.wait {
             prepared.witness = prepared.witness.with(NO_WAIT, Measure::Value(grounds.clone()));
@@ -269,16 +267,14 @@ impl Executor {
             ClaimResult::No(settled) => return Ok(settled),
         }
         if let Some(why) = prepared.why_not() {
-            return self
-                .decline(&order, Answer::RefusedPrecondition, &prepared.witness, &why)
-                .await;
+            return self.decline(&order, &prepared.witness, &why).await;
         }
         // The claim took time: what stops a start is asked once more, right before it.
         match self.may_start(&order, None) {
             StartCheck::Start => {}
             StartCheck::NotNow(settled) => return Ok(settled),
-            StartCheck::Never(answer, why) => {
-                return self.decline(&order, answer, &prepared.witness, &why).await;
+            StartCheck::Never(why) => {
+                return self.decline(&order, &prepared.witness, &why).await;
             }
         }
         // fsync `started`; execute; verify; fsync `done` with the signed report; the reporter sends.
@@ -360,17 +356,12 @@ impl Executor {
 
     /// Settles an order that can never be started: claimed first, so that a journal that was rolled
     /// back cannot report "nothing was done" of what it has forgotten.
-    async fn refuse(
-        &self,
-        order: &VerifiedDecision,
-        answer: Answer,
-        why: &str,
-    ) -> Result<Settled, Halt> {
+    async fn refuse(&self, order: &VerifiedDecision, why: &str) -> Result<Settled, Halt> {
         match self.claim(order, None).await? {
             // An agent without a claim has never started the action, under any journal.
-            ClaimResult::Start => self.leave_untouched(order, answer, why).await,
+            ClaimResult::Start => self.leave_untouched(order, why).await,
             ClaimResult::Declined(declined) if UNCLAIMED.contains(&declined.reason.as_str()) => {
-                self.decline(order, answer, &Witness::default(), why).await
+                self.decline(order, &Witness::default(), why).await
             }
             ClaimResult::Declined(declined) => Ok(Settled::Waits(declined.to_string())),
             ClaimResult::Unknown(first) => self.claimed_before(order, first).await,
@@ -381,10 +372,10 @@ impl Executor {
     async fn decline(
         &self,
         order: &VerifiedDecision,
-        answer: Answer,
         witness: &Witness,
         why: &str,
     ) -> Result<Settled, Halt> {
+        let answer = Answer::RefusedPrecondition;
         tracing::warn!(token = %order.token(), %answer, why, "not started");
         self.settle(order, Outcome::refused(answer, witness, why)).await
     }

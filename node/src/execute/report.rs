@@ -224,16 +224,10 @@ impl Reporter {
 
     /// Sends each pending report once.
     pub async fn send_pending(&self) -> Result<Round, ReporterHalt> {
-        let pending: Vec<Entry> = self
-            .journal
-            .with(|journal| {
-                let waits = |entry: &&Entry| {
-                    let report = entry.report.as_ref();
-                    report.is_some_and(|report| report.delivery == Delivery::Pending)
-                };
-                journal.entries().filter(waits).cloned().collect()
-            })
-            .await?;
+        let waits = |entry: &Entry| {
+            entry.report.as_ref().is_some_and(|it| it.delivery == Delivery::Pending)
+        };
+        let pending = self.journal.entries(waits).await?;
         let mut round = Round::AllDelivered;
         for entry in pending {
             let Some(report) = &entry.report else { continue };
@@ -265,13 +259,8 @@ impl Reporter {
     /// the verified log. A Byzantine coordinator may have dropped them, which would leave the slot
     /// taken.
     pub async fn send_unrecorded(&self) -> Result<(), ReporterHalt> {
-        let told: Vec<Entry> = self
-            .journal
-            .with(|journal| {
-                let ended = |entry: &&Entry| entry.phase == Phase::Done && entry.report.is_some();
-                journal.entries().filter(ended).cloned().collect()
-            })
-            .await?;
+        let ended = |entry: &Entry| entry.phase == Phase::Done && entry.report.is_some();
+        let told = self.journal.entries(ended).await?;
         for entry in told {
             let standing = self.view.borrow().held(&(&entry).into(), &self.name);
             let Some(report) = entry.report.filter(|_| standing == DecisionStatus::InForce) else {

@@ -61,7 +61,7 @@ impl Executor {
                     self.quorum.explain(token.number, LOST_TRACK);
                     Ok(Settled::Known(Phase::Unknown))
                 }
-                None => self.lost_track(order, &Witness::default()).await,
+                None => self.lost_track(order).await,
             };
         };
         if let (Orders::Action, Ok(adapter)) =
@@ -119,9 +119,7 @@ impl Executor {
     ) -> Result<Settled, Halt> {
         if first == self.nonce {
             let why = "claimed under an earlier number, and never started";
-            return self
-                .decline(order, Answer::RefusedPrecondition, &Witness::default(), why)
-                .await;
+            return self.decline(order, &Witness::default(), why).await;
         }
         let (cluster, token) = (self.cluster.clone(), order.token());
         let entry = self.journal.with(move |journal| journal.entry(&cluster, token).cloned());
@@ -144,16 +142,12 @@ impl Executor {
     async fn cannot_tell(&self, order: &VerifiedDecision) -> Result<Settled, Halt> {
         let (cluster, token) = (self.cluster.clone(), order.token());
         self.journal.with(move |journal| journal.lose_witness(&cluster, token)).await??;
-        self.lost_track(order, &Witness::default()).await
+        self.lost_track(order).await
     }
 
     /// Handles a claim without an entry, or an entry without a witness. The agent cannot tell whether the effect
     /// happened, so it reports unknown until operators abandon the decision.
-    pub(super) async fn lost_track(
-        &self,
-        order: &VerifiedDecision,
-        witness: &Witness,
-    ) -> Result<Settled, Halt> {
+    pub(super) async fn lost_track(&self, order: &VerifiedDecision) -> Result<Settled, Halt> {
         let (cluster, token) = (self.cluster.clone(), order.token());
         self.journal.with(move |journal| journal.unknown(&cluster, token)).await??;
         kill_orphans(&order.decision().proposal.id());
@@ -161,7 +155,7 @@ impl Executor {
         let outcome = Outcome {
             answer: Answer::Unknown,
             effect: Effect::Inconclusive,
-            witness: witness.digest(),
+            witness: Witness::default().digest(),
             after: None,
             started: None,
             told: OutcomeTexts::default(),
@@ -235,7 +229,7 @@ impl Executor {
             }
             (Continuation::Back, Some(report)) if report.is_untouched() => {
                 let why = "nothing of it was started here";
-                self.leave_untouched(order, Answer::RefusedPrecondition, why).await
+                self.leave_untouched(order, why).await
             }
             (Continuation::Back, None) if begun.phase == Phase::Done => {
                 self.cannot_tell(order).await
@@ -259,7 +253,6 @@ impl Executor {
     pub(super) async fn leave_untouched(
         &self,
         order: &VerifiedDecision,
-        answer: Answer,
         why: &str,
     ) -> Result<Settled, Halt> {
         if self.lifts_ban(order)
@@ -273,7 +266,7 @@ impl Executor {
                 return self.settle(order, outcome).await;
             }
         }
-        self.decline(order, answer, &Witness::default(), why).await
+        self.decline(order, &Witness::default(), why).await
     }
 
     /// Executes the planned rollback after harm, against the witness of the harmful action.
@@ -288,10 +281,10 @@ impl Executor {
                 return self.start_and_finish(order, prepared).await;
             }
             (StartCheck::Start, None) => "the journal has no witness to roll back to".to_owned(),
-            (StartCheck::Never(_, why), _) => why,
+            (StartCheck::Never(why), _) => why,
             (StartCheck::NotNow(settled), _) => return Ok(settled),
         };
-        self.decline(order, Answer::RefusedPrecondition, &Witness::default(), &why).await
+        self.decline(order, &Witness::default(), &why).await
     }
 }
 
@@ -339,12 +332,7 @@ impl Executor {
     /// Closes the entries whose decision no longer holds its slot: after a start, and whenever the
     /// log has grown. Returns how many.
     pub async fn close_ended(&self) -> Result<usize, Halt> {
-        let open: Vec<Entry> = self
-            .journal
-            .with(|journal| {
-                journal.entries().filter(|entry| !entry.phase.is_final()).cloned().collect()
-            })
-            .await?;
+        let open = self.journal.entries(|entry| !entry.phase.is_final()).await?;
         let mut closed = 0;
         for entry in open {
             // An own outcome in the log of which this journal knows nothing is as final.

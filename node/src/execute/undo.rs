@@ -279,11 +279,5 @@ async fn carry_out(adapters: &Adapters, undo: &ArmedUndo, deadline: Duration) ->
         return false;
     };
     tracing::info!(token = %undo.token, answer = %execution.answer, detail = execution.detail, "undo due");
-    match execution.answer {
-        Answer::Applied | Answer::AlreadyApplied => true,
-        Answer::Failed
-        | Answer::Unknown
-        | Answer::RefusedPrecondition
-        | Answer::RefusedStaleFence => false,
-    }
+    matches!(execution.answer, Answer::Applied | Answer::AlreadyApplied)
 }

@@ -126,34 +126,16 @@ pub fn ask_confirmations(
     report: HostReport,
     permit: Option<String>,
 ) -> Result<HostReport, AskFailed> {
-    let answer = Agent::begin(data_dir, Question::Hosts { report: Box::new(report), permit })?.1;
-    if let Answer::Failed { why } = answer {
-        return Err(AskFailed::Refused { why });
-    }
-    let Answer::Hosts { report } = answer else {
-        return Err(io::Error::other("the agent sent an unexpected answer").into());
-    };
+    let answer = accepted(data_dir, Question::Hosts { report: Box::new(report), permit })?;
+    let Answer::Hosts { report } = answer else { return Err(unasked()) };
     Ok(*report)
 }
 
 fn about_hold(data_dir: &Path, question: Question) -> Result<Answered, AskFailed> {
-    let unasked = || io::Error::other("the agent sent an unexpected answer").into();
-    match Agent::begin(data_dir, question)?.1 {
-        Answer::Hold { progress, hold: None } => Ok(Answered { progress, hold: None }),
-        Answer::Hold { progress, hold: Some(text) } => {
-            let hold = Hold::parse(&text).ok_or_else(unasked)?;
-            Ok(Answered { progress, hold: Some(hold) })
-        }
-        Answer::Failed { why } => Err(AskFailed::Refused { why }),
-        Answer::Ordinary
-        | Answer::Reserved { .. }
-        | Answer::Held { .. }
-        | Answer::Alone { .. }
-        | Answer::Hosts { .. }
-        | Answer::Disk { .. }
-        | Answer::Taken
-        | Answer::Gone { .. } => Err(unasked()),
-    }
+    let answer = accepted(data_dir, question)?;
+    let Answer::Hold { progress, hold } = answer else { return Err(unasked()) };
+    let hold = hold.map(|text| Hold::parse(&text).ok_or_else(unasked)).transpose()?;
+    Ok(Answered { progress, hold })
 }
 
 /// Runs `talk` for as long as a conversation may take; what is left of it ends with this process.
@@ -167,4 +149,14 @@ pub(super) fn within_time<T: Send + 'static>(
     })?;
     let silent = || io::Error::new(io::ErrorKind::TimedOut, "the agent does not answer");
     told.recv_timeout(CONVERSATION).unwrap_or_else(|_| Err(silent()))
+}
+
+/// Asks one question, and returns the answer unless it is a refusal.
+fn accepted(data_dir: &Path, question: Question) -> Result<Answer, AskFailed> {
+    let answer = Agent::begin(data_dir, question)?.1;
+    if let Answer::Failed { why } = answer { Err(AskFailed::Refused { why }) } else { Ok(answer) }
+}
+
+fn unasked() -> AskFailed {
+    io::Error::other("the agent sent an unexpected answer").into()
 }

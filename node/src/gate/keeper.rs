@@ -71,21 +71,16 @@ pub struct GatekeeperContext {
 /// Serves the gates of one member.
 #[derive(Debug)]
 pub struct Gatekeeper {
-    context: GatekeeperContext,
+    place: Place,
     data_dir: PathBuf,
     listener: UnixListener,
-    view: watch::Receiver<View>,
     dead_since: Option<LogTime>,
     /// The boot in which this agent or its predecessor last heard from enough coordinators.
     heard: Option<Boot>,
     /// The charter that was in force then.
     heard_under: Option<CharterId>,
     written: Option<StateFileSummary>,
-    holding: Option<Holding>,
-    obstacle: Option<watch::Receiver<Option<String>>>,
-    hosts: Option<Wait>,
     identity: Option<HostIdentity>,
-    adapters: Adapters,
 }
 
 /// The current content of `gate.state`.
@@ -124,33 +119,29 @@ impl Gatekeeper {
             Some(History::deserialize(&mut state.pinned.history.as_slice()).ok()?.charter_id())
         });
         let heard = before.and_then(|state| state.heard);
-        let written = None;
-        Ok(Self {
-            context,
-            data_dir,
-            listener,
-            view,
-            dead_since,
-            heard,
-            heard_under,
-            written,
-            holding: None,
-            obstacle: None,
-            hosts: None,
-            identity: None,
-            adapters: Adapters::none(),
-        })
+        let adapters = Adapters::none();
+        let place = Place { context, view, holding: None, obstacle: None, hosts: None, adapters };
+        let (written, identity) = (None, None);
+        Ok(Self { place, data_dir, listener, dead_since, heard, heard_under, written, identity })
     }
 
     /// Enables holds, for an agent that can stop its member and confirm the stop.
     #[must_use]
     pub fn holding(self, holding: Option<Holding>) -> Self {
-        Self { holding, ..self }
+        Self { place: Place { holding, ..self.place }, ..self }
     }
 
-    /// Lets it tell operators why a hold does not lead to a signed stop.
-    pub(crate) fn explaining(self, obstacle: watch::Receiver<Option<String>>) -> Self {
-        Self { obstacle: Some(obstacle), ..self }
+    /// Lets operators hear the `obstacle` to a signed stop, and lets gates ask for the confirmations that
+    /// `hosts` holds and have the disk read by `adapters`.
+    pub(crate) fn answering(
+        mut self,
+        obstacle: watch::Receiver<Option<String>>,
+        hosts: Wait,
+        adapters: Adapters,
+    ) -> Self {
+        (self.place.obstacle, self.place.hosts) = (Some(obstacle), Some(hosts));
+        self.place.adapters = adapters;
+        self
     }
 
     /// Forgets that an earlier agent process heard the coordinators, if the member can be fenced:
@@ -160,20 +151,10 @@ impl Gatekeeper {
         self
     }
 
-    /// Lets gates ask for the confirmations that `wait` holds.
-    pub(crate) fn confirming(self, wait: Wait) -> Self {
-        Self { hosts: Some(wait), ..self }
-    }
-
     /// Keeps the record of `identity` current for the gates.
     #[must_use]
     pub(crate) fn identified(self, identity: HostIdentity) -> Self {
         Self { identity: Some(identity), ..self }
-    }
-
-    /// Lets gates have the disk read by `adapters`.
-    pub(crate) fn reading(self, adapters: Adapters) -> Self {
-        Self { adapters, ..self }
     }
 
     /// Serves until `stop`.
@@ -184,7 +165,7 @@ impl Gatekeeper {
         loop {
             tokio::select! {
                 () = stop.cancelled() => break,
-                changed = self.view.changed() => {
+                changed = self.place.view.changed() => {
                     if changed.is_err() {
                         break;
                     }
@@ -197,15 +178,7 @@ impl Gatekeeper {
                     // One more than there is place for is hung up on: its gate goes by the state.
                     Ok(_) if talks.len() >= GATES_MAX => {}
                     Ok((stream, _)) => {
-                        let place = Place {
-                            context: self.context.clone(),
-                            view: self.view.clone(),
-                            holding: self.holding.clone(),
-                            obstacle: self.obstacle.clone(),
-                            hosts: self.hosts.clone(),
-                            adapters: self.adapters.clone(),
-                        };
-                        talks.spawn(converse(stream, place, flush.clone()));
+                        talks.spawn(converse(stream, self.place.clone(), flush.clone()));
                     }
                     Err(failure) => {
                         tracing::warn!(%failure, "cannot accept a connection from a gate");
@@ -225,7 +198,7 @@ impl Gatekeeper {
 
     /// Writes the verified state, unless the file has it already.
     async fn keep_state(&mut self) -> Result<(), String> {
-        let view = self.view.borrow_and_update().clone();
+        let view = self.place.view.borrow_and_update().clone();
         let (Some(history), Some(head)) = (view.history(), view.head()) else {
             // Nothing is verified yet, so there is no state for a gate.
             return Ok(());
@@ -236,7 +209,7 @@ impl Gatekeeper {
         let is_amended = history.charter().is_v3() && self.heard_under != charter;
         if view.is_heard() {
             (self.heard, self.heard_under) = (Boot::current(), charter);
-        } else if is_amended || view.is_dated_ahead(self.context.clock.now()) {
+        } else if is_amended || view.is_dated_ahead(self.place.context.clock.now()) {
             self.heard = None;
         }
         let now = StateFileSummary {
@@ -248,7 +221,7 @@ impl Gatekeeper {
         if self.written.as_ref() == Some(&now) {
             return Ok(());
         }
-        let who = &self.context.who;
+        let who = &self.place.context.who;
         let is_dead = history.tombstoned(&who.cluster).contains(&who.member);
         self.dead_since = is_dead.then(|| self.dead_since.unwrap_or(history.time()));
         let state = GateState {
@@ -279,6 +252,7 @@ impl Gatekeeper {
 }
 
 /// The context of one connection.
+#[derive(Debug, Clone)]
 struct Place {
     context: GatekeeperContext,
     view: watch::Receiver<View>,
@@ -346,17 +320,14 @@ async fn converse(
 }
 
 /// The reason why a connection ended early.
+#[derive(Debug, Error)]
 enum Disconnect {
     /// The gate went, or said nothing that can be understood.
-    Gate(io::Error),
+    #[error(transparent)]
+    Gate(#[from] io::Error),
     /// The agent must stop.
-    Halt(GatekeeperHalt),
-}
-
-impl From<io::Error> for Disconnect {
-    fn from(why: io::Error) -> Self {
-        Self::Gate(why)
-    }
+    #[error(transparent)]
+    Halt(#[from] GatekeeperHalt),
 }
 
 async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
@@ -387,7 +358,7 @@ async fn talk(
         }
         let answer = match serde_json::from_slice(&line) {
             Ok(Question::Start { cluster, member }) => {
-                start(context, flush, &cluster, &member).await.map_err(Disconnect::Halt)?
+                start(context, flush, &cluster, &member).await?
             }
             Ok(Question::Disk) => {
                 let read = Box::pin(read_for_gate(&place.adapters, &context.who.cluster)).await;
@@ -405,19 +376,11 @@ async fn talk(
             Ok(Question::Hold { .. }) if !place.adapters.agent().is_armed() => {
                 Answer::Failed { why: NOT_ARMED.to_owned() }
             }
-            Ok(Question::Hold { reason }) => {
-                place.hold_requests().hold(&reason).await.map_err(Disconnect::Halt)?
-            }
+            Ok(Question::Hold { reason }) => place.hold_requests().hold(&reason).await?,
             Ok(Question::Hosts { report, permit }) => place.confirm(&report, permit.as_deref()),
-            Ok(Question::Release) => {
-                place.hold_requests().release().await.map_err(Disconnect::Halt)?
-            }
-            Ok(Question::Standing) => {
-                place.hold_requests().standing().await.map_err(Disconnect::Halt)?
-            }
-            Ok(Question::Take { token }) => {
-                take(context, &token).await.map_err(Disconnect::Halt)?
-            }
+            Ok(Question::Release) => place.hold_requests().release().await?,
+            Ok(Question::Standing) => place.hold_requests().standing().await?,
+            Ok(Question::Take { token }) => take(context, &token).await?,
             Err(failure) => Answer::Failed { why: failure.to_string() },
         };
         send(&mut write, &answer).await?;

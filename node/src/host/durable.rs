@@ -45,6 +45,14 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     reserve::with_space(path, || file::replace(path, bytes, options))
 }
 
+/// Removes the file at `path`, if there is one, so that it is gone after a crash too.
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
+    match std::fs::remove_file(path) {
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| file::sync_directory(file::parent(path))),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -47,11 +47,7 @@ pub(crate) fn write(data_dir: &Path, hold: &Hold) -> io::Result<()> {
 
 /// Takes it away, durably.
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
-    match fs::remove_file(path(data_dir)) {
-        Ok(()) => quorate_platform::file::sync_directory(data_dir),
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(failure) => Err(failure),
-    }
+    durable::remove(&path(data_dir))
 }
 
 pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {

@@ -36,3 +36,8 @@ pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
 };
 pub use self::supervisor::{enable_member_parents, run_member_parent};
+
+/// Returns `N`, the default of a setting. Serde takes a default only as the name of a function.
+pub(crate) const fn number<const N: u64>() -> u64 {
+    N
+}

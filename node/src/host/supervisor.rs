@@ -73,27 +73,15 @@ pub struct ProcessConfig {
     #[serde(default)]
     pub environment: std::collections::BTreeMap<String, String>,
     /// Milliseconds between SIGTERM and SIGKILL.
-    #[serde(default = "default_stop_grace_ms")]
+    #[serde(default = "crate::host::number::<10_000>")]
     pub stop_grace_ms: u64,
     /// Milliseconds for which a restarted process must live and answer, to count as healed.
-    #[serde(default = "default_stable_ms")]
+    #[serde(default = "crate::host::number::<30_000>")]
     pub stable_ms: u64,
     /// Milliseconds after a start within which it must first answer its probe. Until then it is not
     /// restarted.
-    #[serde(default = "default_start_ms")]
+    #[serde(default = "crate::host::number::<10_000>")]
     pub start_ms: u64,
-}
-
-fn default_stop_grace_ms() -> u64 {
-    10_000
-}
-
-fn default_stable_ms() -> u64 {
-    30_000
-}
-
-fn default_start_ms() -> u64 {
-    10_000
 }
 
 /// The state of the member's process.

@@ -5,7 +5,7 @@ use std::thread;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
-use super::Journal;
+use super::{Entry, Journal};
 
 type Job = Box<dyn FnOnce(&mut Journal) + Send>;
 
@@ -73,5 +73,13 @@ impl JournalHandle {
         });
         self.jobs.send(job).map_err(|_| JournalClosed)?;
         answer.await.map_err(|_| JournalClosed)
+    }
+
+    /// Returns the entries that are `wanted`.
+    pub(crate) async fn entries(
+        &self,
+        wanted: fn(&Entry) -> bool,
+    ) -> Result<Vec<Entry>, JournalClosed> {
+        self.with(move |journal| journal.entries().filter(|it| wanted(it)).cloned().collect()).await
     }
 }

@@ -478,10 +478,6 @@ impl Quorum for Link {
         Ok(notes.iter().filter_map(|note| Signed::parse(note).ok()).collect())
     }
 
-    async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
-        Ok(self.readings(cluster).await?.1)
-    }
-
     /// Asks every coordinator and needs a majority, so that a restarted or Byzantine one hides nothing.
     async fn readings(
         &self,

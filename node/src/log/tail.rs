@@ -288,12 +288,12 @@ pub async fn tail(source: u64, client: Client, inbox: TrustInbox, stop: Cancella
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            ended = read(source, &client, &inbox) => match ended {
-                WatchEnd::Closed => return,
-                WatchEnd::Refused(refused) => {
+            ended = read(source, &client, &inbox) => match ended.map_err(|end| *end) {
+                Ok(()) | Err(WatchEnd::Closed) => return,
+                Err(WatchEnd::Refused(refused)) => {
                     tracing::warn!(coordinator = source, %refused, "log update from coordinator failed verification");
                 }
-                WatchEnd::Broke(error) => {
+                Err(WatchEnd::Broke(error)) => {
                     tracing::debug!(coordinator = source, %error, "cannot read the coordinator's log");
                 }
             },
@@ -324,52 +324,40 @@ trait LogServer: Sync {
     async fn consistency_proof(&self, doubted: Doubted) -> Option<Vec<Hash>>;
 }
 
-async fn read(source: u64, server: &impl LogServer, inbox: &TrustInbox) -> WatchEnd {
-    let mut begun = match inbox.begin(source).await {
-        Ok(size) => size,
-        Err(ended) => return *ended,
-    };
+async fn read(
+    source: u64,
+    server: &impl LogServer,
+    inbox: &TrustInbox,
+) -> Result<(), Box<WatchEnd>> {
+    let mut begun = inbox.begin(source).await?;
     let mut turn = None;
     // Get the newest head first, so that a long log is verified leaf by leaf instead of being held in memory.
-    let newest = match server.newest_head().await {
-        Ok(newest) => newest,
-        Err(error) => return WatchEnd::Broke(error),
-    };
+    let newest = server.newest_head().await.map_err(WatchEnd::Broke)?;
     if let Some(head) = newest {
         if head.size.saturating_sub(begun) > SHORT {
             turn = inbox.turns.take(head.size).await;
             // Another tail may have read the backlog meanwhile.
-            begun = match inbox.begin(source).await {
-                Ok(size) => size,
-                Err(ended) => return *ended,
-            };
+            begun = inbox.begin(source).await?;
             turn.take_if(|turn| turn.size <= begun);
         }
-        if let Err(ended) = hear(source, server, inbox, WatchEvent::Head { note: head.note }).await
-        {
-            return *ended;
-        }
+        hear(source, server, inbox, WatchEvent::Head { note: head.note }).await?;
     }
     let mut events = server.events(begun);
     while let Some(event) = events.next().await {
-        let (heard, index) = match event {
-            Ok(Some(Event::Leaf(leaf))) => {
+        let (heard, index) = match event.map_err(WatchEnd::Broke)? {
+            Some(Event::Leaf(leaf)) => {
                 (WatchEvent::Leaf { index: leaf.index, bytes: leaf.content }, Some(leaf.index))
             }
-            Ok(Some(Event::Head(head))) => (WatchEvent::Head { note: head.note }, None),
-            Ok(Some(Event::Heartbeat(_)) | None) => continue,
-            Err(error) => return WatchEnd::Broke(error),
+            Some(Event::Head(head)) => (WatchEvent::Head { note: head.note }, None),
+            Some(Event::Heartbeat(_)) | None => continue,
         };
-        let (verified, took) = match hear(source, server, inbox, heard).await {
-            Ok(judged) => judged,
-            Err(ended) => return *ended,
-        };
+        let (verified, took) = hear(source, server, inbox, heard).await?;
         turn.take_if(|turn| turn.size <= verified);
         if let (Some(turn), Some(index)) = (&turn, index) {
             turn.extend(index, took);
         }
     }
-    WatchEnd::Closed
+    Ok(())
 }
 
 /// Hands it in, and lets the coordinator account for a head that is in doubt. Returns the verified size,

@@ -28,7 +28,7 @@ pub(crate) struct Bolt {
     file: File,
     meta: Meta,
     pub(crate) length: u64,
-    inode: u64,
+    pub(crate) inode: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -135,11 +135,6 @@ impl Bolt {
             }
         }
         Ok(())
-    }
-
-    /// Returns a value that changes whenever the file is replaced.
-    pub(crate) fn inode(&self) -> u64 {
-        self.inode
     }
 
     /// Visits every entry of a top-level bucket. A missing bucket has none.

@@ -20,7 +20,7 @@ use crate::host::OtherData;
 const OTHER_DATA: &str = "other-data";
 
 /// A data directory, and where its copies are kept.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Copies {
     pub(crate) data_dir: PathBuf,
     /// Outside of it.
@@ -75,13 +75,7 @@ impl Drop for WaitGuard {
 
 impl Copies {
     pub(crate) fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
-        Self {
-            data_dir,
-            forensic_dir,
-            others: Vec::new(),
-            omitted: Vec::new(),
-            busy: Arc::default(),
-        }
+        Self { data_dir, forensic_dir, ..Self::default() }
     }
 
     /// Adds further directories of the same data, by their absolute paths. Each step treats the main

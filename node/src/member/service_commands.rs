@@ -51,24 +51,12 @@ pub(crate) struct CommandsConfig {
     functions: String,
     #[serde(default)]
     environment: BTreeMap<String, String>,
-    #[serde(default = "stop_grace_ms")]
+    #[serde(default = "crate::host::number::<10_000>")]
     stop_grace_ms: u64,
-    #[serde(default = "start_ms")]
+    #[serde(default = "crate::host::number::<60_000>")]
     pub(crate) start_ms: u64,
-    #[serde(default = "stable_ms")]
+    #[serde(default = "crate::host::number::<30_000>")]
     pub(crate) stable_ms: u64,
-}
-
-fn stop_grace_ms() -> u64 {
-    10_000
-}
-
-fn start_ms() -> u64 {
-    60_000
-}
-
-fn stable_ms() -> u64 {
-    30_000
 }
 
 /// The answer of `running`.

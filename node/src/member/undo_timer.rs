@@ -9,7 +9,7 @@
 //! the change after the time is up, so the timer runs the undo once more after that pipe closes.
 
 use std::fs::File;
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -128,11 +128,7 @@ impl UndoFile {
 
     /// Removes the stored undo, which ends its timer.
     pub(crate) fn disarm(&self) -> Result<(), String> {
-        let removed = match std::fs::remove_file(&self.0) {
-            Err(absent) if absent.kind() == ErrorKind::NotFound => Ok(()),
-            removed => removed.and_then(|()| file::sync_directory(file::parent(&self.0))),
-        };
-        removed.map_err(|why| format!("cannot remove {}: {why}", self.0.display()))
+        durable::remove(&self.0).map_err(|why| format!("cannot remove {}: {why}", self.0.display()))
     }
 
     /// Runs `undo` now, and disarms it if that worked.

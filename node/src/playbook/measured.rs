@@ -223,7 +223,8 @@ impl SourceText<'_> {
         for (at, check) in file.check.iter().enumerate() {
             let table = format!("check.{}", at + 1);
             let key = format!("{table}.name");
-            let named = Check::of(check.name.get_ref()).filter(|it| playbook.closing.contains(it));
+            let named =
+                Check::read(check.name.get_ref()).filter(|it| playbook.closing.contains(it));
             let Some(name) = named else {
                 return self.invalid(&key, &check.name, "it must be one of this file's `closing`");
             };
@@ -336,7 +337,7 @@ mod tests {
         let saved = SHIPPED.replace('\n', "\r\n");
         let (read, text) = Playbook::from_file(saved.into_bytes()).unwrap().unwrap();
         for file in [read, Playbook::normalised(&text).unwrap()] {
-            let criterion = file.criterion_of(Check::of("limits-in-force").unwrap()).unwrap();
+            let criterion = file.criterion_of(Check::read("limits-in-force").unwrap()).unwrap();
             assert_eq!(criterion.test, Test::Is(condition("< 50").unwrap()));
             assert!(file.selectors().any(|selector| *selector == criterion.selector));
         }

@@ -33,10 +33,6 @@ macro_rules! listed {
             /// Returns the one of a word.
             #[must_use]
             pub fn read(word: &str) -> Option<Self> {
-                Self::of(word)
-            }
-
-            pub(super) fn of(word: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.as_str() == word)
             }
 

@@ -164,7 +164,7 @@ impl SourceText<'_> {
         }
         let steps = self.steps(file)?;
         let closing = self.list("closing", &file.closing, |key, text| {
-            self.word(key, text, (Check::WHAT, Check::known), Check::of)
+            self.word(key, text, (Check::WHAT, Check::known), Check::read)
         })?;
         let people = self.list("escalation.to", file.escalation.to.get_ref(), |key, text| {
             self.parse(key, text)
@@ -191,7 +191,7 @@ impl SourceText<'_> {
                 "target",
                 &file.target,
                 (TargetKind::WHAT, TargetKind::known),
-                TargetKind::of,
+                TargetKind::read,
             )?,
             detect: self.detect(&file.detect)?,
             steps,
@@ -230,7 +230,7 @@ impl SourceText<'_> {
         let matching = match &detect.matching {
             None => Matching::Any,
             Some(text) => {
-                self.word("detect.match", text, (Matching::WHAT, Matching::known), Matching::of)?
+                self.word("detect.match", text, (Matching::WHAT, Matching::known), Matching::read)?
             }
         };
         let source = &detect.source;
@@ -245,7 +245,7 @@ impl SourceText<'_> {
                 "detect.source",
                 source,
                 (Source::WHAT, Source::known),
-                Source::of,
+                Source::read,
             )?,
             matching,
             signals,
@@ -357,7 +357,7 @@ pub(super) fn condition(text: &str) -> Option<Condition> {
         return named;
     }
     let (with, value) = text.split_once(' ')?;
-    let with = Comparison::of(with)?;
+    let with = Comparison::read(with)?;
     let is_number = value.parse::<f64>().is_ok_and(f64::is_finite);
     let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
     let fits = match with {

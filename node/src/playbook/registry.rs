@@ -22,7 +22,7 @@ pub(super) const MEMBER_SIGNAL: &str = "member";
 pub struct Registry {
     playbooks: Arc<[Playbook]>,
     reloaded: Option<watch::Receiver<Registry>>,
-    signals: Option<watch::Receiver<Signals>>,
+    pub(crate) signals: Option<watch::Receiver<Signals>>,
 }
 
 /// A playbook that answers a suspicion, and how many observers must share it.
@@ -71,11 +71,6 @@ impl Registry {
     pub(crate) fn reloadable(self) -> (watch::Sender<Self>, Self) {
         let (sender, receiver) = watch::channel(self.clone());
         (sender, Self { reloaded: Some(receiver), ..self })
-    }
-
-    /// Connects it to the results of this agent's measurements.
-    pub(crate) fn with_signals(self, signals: watch::Receiver<Signals>) -> Self {
-        Self { signals: Some(signals), ..self }
     }
 
     /// Returns the latest results of this agent's measurements.

@@ -127,7 +127,7 @@ impl SourceText<'_> {
         let key = |name: &str| format!("step.{}.{name}", at + 1);
         let on = match &step.on {
             Some(on) => self.list(&key("on"), on, |key, text| {
-                self.word(key, text, (Opens::WHAT, Opens::known), Opens::of)
+                self.word(key, text, (Opens::WHAT, Opens::known), Opens::read)
             })?,
             None if at == 0 => Vec::new(),
             None => vec![Opens::Ineffective, Opens::Failed, Opens::Deadline],

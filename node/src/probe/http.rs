@@ -4,7 +4,7 @@ use crate::transport::{Failure, HttpAddress, HttpAnswer};
 
 /// Returns whether the member reports that it is healthy.
 pub(super) async fn check(address: &HttpAddress) -> Result<bool, Failure> {
-    let (answer, complete) = address.request_prefix("GET", &[], b"").await?;
+    let (answer, complete) = address.get_prefix().await?;
     check_admitted(&answer)?;
     if !answer.is_ok() || !address.has_conditions() {
         return Ok(answer.is_ok());

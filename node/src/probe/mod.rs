@@ -157,15 +157,9 @@ pub enum Probe {
 impl Probe {
     /// Returns the hosts that it connects to. An IPv6 address keeps its brackets.
     pub(crate) fn hosts(&self) -> Vec<&str> {
-        let authority = match self {
-            Self::Tcp(authority) | Self::Grpc(authority, _) => authority.as_str(),
-            Self::Http(address) | Self::JsonRpc(address, _) => address.server().authority(),
-            Self::Remote(remote) => remote.server.authority(),
-            Self::All(probes) => return probes.iter().flat_map(Self::hosts).collect(),
-            Self::Process(_) | Self::Command(_) => return Vec::new(),
-        };
         let has_port = |(_, port): &(&str, &str)| !port.ends_with(']');
-        vec![authority.rsplit_once(':').filter(has_port).map_or(authority, |(host, _)| host)]
+        let all = self.authorities();
+        all.map(|it| it.rsplit_once(':').filter(has_port).map_or(it, |(host, _)| host)).collect()
     }
 }
 
@@ -320,23 +314,13 @@ impl Probe {
 
     /// Returns its TLS settings and credentials, if it has a use for them.
     pub(crate) fn access(&self) -> Option<&Access> {
-        match self {
-            Self::Http(address) | Self::JsonRpc(address, _) => Some(address.server().access()),
-            Self::Remote(remote) => Some(remote.server.access()),
-            Self::All(all) => all.iter().find_map(Self::access),
-            Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => None,
-        }
+        self.servers().into_iter().next().map(Server::access)
     }
 
     /// Returns whether the probe connects over TLS.
     #[must_use]
     pub(crate) fn uses_tls(&self) -> bool {
-        match self {
-            Self::Http(address) | Self::JsonRpc(address, _) => address.server().is_secure(),
-            Self::Remote(remote) => remote.server.is_secure(),
-            Self::All(all) => all.iter().any(Self::uses_tls),
-            Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => false,
-        }
+        self.servers().into_iter().any(Server::is_secure)
     }
 
     /// Asks once. The name lookup and time without a CPU do not count towards `deadline`.

@@ -34,7 +34,7 @@ enum Protocol {
 impl Remote {
     /// Parses an address whose scheme is `scheme`.
     pub(super) fn parse(scheme: &str, address: &str) -> Option<Self> {
-        let (plain, protocol) = match scheme {
+        let (plain, mut protocol) = match scheme {
             "grpc" | "grpcs" => ("grpc", Protocol::Grpc(String::new())),
             "etcd" | "etcds" => ("etcd", Protocol::Etcd),
             "inferadb" | "inferadbs" => ("inferadb", Protocol::Ledger),
@@ -45,18 +45,12 @@ impl Remote {
         };
         let (server, rest) = Server::split(address, plain, false).ok()?;
         let rest = rest.strip_prefix('/').unwrap_or(rest);
-        let protocol = match protocol {
-            Protocol::Grpc(_) => Protocol::Grpc(rest.to_owned()),
-            Protocol::Etcd | Protocol::Ledger | Protocol::Shell(_) if !rest.is_empty() => {
-                return None;
-            }
-            // A connection URL may name a database, which the probe does not need.
-            Protocol::Etcd
-            | Protocol::Ledger
-            | Protocol::Redis
-            | Protocol::Postgres
-            | Protocol::Shell(_) => protocol,
-        };
+        if let Protocol::Grpc(service) = &mut protocol {
+            rest.clone_into(service);
+        } else if !rest.is_empty() && !matches!(protocol, Protocol::Redis | Protocol::Postgres) {
+            // Only a connection URL may name a database, which the probe does not need.
+            return None;
+        }
         Some(Self { server, protocol })
     }
 

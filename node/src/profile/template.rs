@@ -66,7 +66,7 @@ pub trait Template: Debug + Send + Sync {
 }
 
 /// The guarded system's part of one agent's configuration.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Include {
     /// Name of the included file.
     pub file: String,
@@ -145,14 +145,11 @@ impl dyn Template {
                    # there replaces the one here. Relative paths start in this folder.\n"
                 .to_owned(),
             access: own.access.lines(),
-            agent_tables: String::new(),
             unit: match &own.start {
                 Start::Unit(unit) => Some(unit.clone()),
                 Start::Generated { .. } | Start::Command(_) => None,
             },
-            first_start: Vec::new(),
-            setup: None,
-            warnings: own.warnings.clone(),
+            warnings: own.warnings.clone(), ..Include::default()
         };
         self.write(&mut file, own, all, flags);
         let backups = own.backups.as_ref().map(BackupStore::table);

@@ -249,18 +249,9 @@ impl Adapter for Modes {
     fn describe(&self) -> Description {
         let each = self.modes.values().flat_map(|mode| mode.kinds.iter().chain(&[Kind::Resume]));
         let kinds: BTreeSet<Kind> = each.copied().collect();
-        let gaps = vec!["after a reboot, an undo that is due waits for the agent's start".into()];
+        let gap = "after a reboot, an undo that is due waits for the agent's start";
         // That a mode is off is no reason to switch it on, so only operators and signals approve.
-        Description {
-            system: "modes".into(),
-            kinds: Vec::from_iter(kinds),
-            judges: Vec::new(),
-            gaps,
-        }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::not_judging("modes", &Vec::from_iter(kinds), &[gap])
     }
 
     fn check_params(&self, kind: Kind, params: &[Param]) -> Result<(), PrepareRefused> {

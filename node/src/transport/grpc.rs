@@ -25,14 +25,23 @@ const ALPN: &str = "h2";
 /// A channel that sends the configured credentials with each request.
 pub(crate) type AuthorizedChannel = InterceptedService<Channel, Authorization>;
 
-/// The `authorization` header, if there are credentials.
-#[derive(Clone)]
-pub(crate) struct Authorization(Option<AsciiMetadataValue>);
+/// Adds a header with a secret to each request.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Authorization(Option<(&'static str, AsciiMetadataValue)>);
+
+impl Authorization {
+    /// A `secret` that does not fit into a header is not sent.
+    pub(crate) fn new(name: &'static str, secret: &[u8]) -> Self {
+        let Ok(mut secret) = AsciiMetadataValue::try_from(secret) else { return Self(None) };
+        secret.set_sensitive(true);
+        Self(Some((name, secret)))
+    }
+}
 
 impl Interceptor for Authorization {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(header) = &self.0 {
-            request.metadata_mut().insert("authorization", header.clone());
+        if let Some((name, secret)) = &self.0 {
+            request.metadata_mut().insert(*name, secret.clone());
         }
         Ok(request)
     }
@@ -80,11 +89,8 @@ impl Server {
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let header = self.access().authorization()?;
-        let mut header = header.and_then(|text| AsciiMetadataValue::try_from(text.as_bytes()).ok());
-        if let Some(header) = &mut header {
-            header.set_sensitive(true);
-        }
-        let header = Authorization(header);
+        let header = header.map(|text| Authorization::new("authorization", text.as_bytes()));
+        let header = header.unwrap_or_default();
         self.grpc(deadline, |channel| call(InterceptedService::new(channel, header))).await
     }
 

@@ -111,13 +111,8 @@ impl HttpAddress {
     }
 
     /// Sends one request and reads the answer up to the limit. Also returns whether it is complete.
-    pub(crate) fn request_prefix<'a>(
-        &'a self,
-        method: &'a str,
-        headers: &'a [(&'a str, &'a str)],
-        body: &'a [u8],
-    ) -> BoxFuture<'a, Result<(HttpAnswer, bool), Failure>> {
-        self.exchange(ANSWER_MIB_MAX, method, headers, body)
+    pub(crate) fn get_prefix(&self) -> BoxFuture<'_, Result<(HttpAnswer, bool), Failure>> {
+        self.exchange(ANSWER_MIB_MAX, "GET", &[], b"")
     }
 
     fn exchange<'a>(

@@ -16,7 +16,7 @@ mod tls;
 
 pub use self::access::{Access, AccessInvalid, Credentials};
 pub use self::failure::Failure;
-pub(crate) use self::grpc::AuthorizedChannel;
+pub(crate) use self::grpc::{Authorization, AuthorizedChannel};
 pub use self::http::HttpAddress;
 pub(crate) use self::http::HttpAnswer;
 pub use self::server::Server;

@@ -27,7 +27,7 @@ impl Rehearsal<'_> {
         if agent.view().history().is_none() {
             return unknown("only a running agent can rehearse a failover", "start the agent");
         }
-        let known = adapter.parameters().known;
+        let known = self.adapters.carrier(Kind::Failover).map_or(&[][..], |it| it.parameters.known);
         let fences = known.iter().any(|it| it.kind == Kind::Failover && it.name == GATE_PARAM);
         let readings = agent.cluster_readings().await.ok();
         let primary = match readings.as_ref().map(ClusterReadings::writers).as_deref() {

@@ -185,7 +185,7 @@ impl HealthWatch {
             has_disk_fault: disk.is_some() && !track.is_trial_due(),
             has_obstacle: is_shut_out
                 || system.is_some()
-                || certificate.is_some() && track.has_tried() && !is_stopped,
+                || certificate.is_some() && track.has_tried && !is_stopped,
             is_overdue: track
                 .is_overdue(patience::for_process(self.timeout * 2, None).min(self.timeout * 3)),
         };

@@ -25,7 +25,7 @@ pub(super) struct Track {
     /// The time at which the member was first seen ended during the present fault.
     ended: Option<Instant>,
     was_executing: bool,
-    has_tried: bool,
+    pub(super) has_tried: bool,
     has_unanswered_start: bool,
     /// The last member list, as the reader gave it.
     peers: Vec<Peer>,
@@ -105,10 +105,6 @@ impl Track {
             self.restarts = Restarts::default();
         }
         self.restarts.is_loop()
-    }
-
-    pub(super) const fn has_tried(&self) -> bool {
-        self.has_tried
     }
 
     pub(super) fn is_trial_due(&self) -> bool {

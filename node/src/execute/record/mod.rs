@@ -62,7 +62,7 @@ pub struct Records {
     /// Rung when a report is durable that names a new record.
     named: Arc<Notify>,
     /// The measurements taken while the newest decision ran.
-    timeline: Option<watch::Receiver<Timeline>>,
+    pub(crate) timeline: Option<watch::Receiver<Timeline>>,
     /// The adapter's words on the newest execution. A probe that settles it later records them.
     answer: watch::Sender<Option<(ProposalId, String)>>,
 }
@@ -83,11 +83,6 @@ impl Records {
     /// Returns the adapter's words on `proposal`, if this process executed it last.
     pub(crate) fn answer_to(&self, proposal: ProposalId) -> Option<String> {
         self.answer.borrow().clone().filter(|(of, _)| *of == proposal).map(|(_, detail)| detail)
-    }
-
-    /// Connects it to the measurements of running decisions.
-    pub(crate) fn with_timeline(self, timeline: watch::Receiver<Timeline>) -> Self {
-        Self { timeline: Some(timeline), ..self }
     }
 
     /// Appends the measurements taken during its decision to the record's notes.
@@ -179,10 +174,7 @@ fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
 
 fn make_directory(path: &Path) -> io::Result<()> {
     match reserve::with_space(path, || std::fs::create_dir(path)) {
-        Ok(()) => match path.parent() {
-            Some(parent) => quorate_platform::file::sync_directory(parent),
-            None => Ok(()),
-        },
+        Ok(()) => path.parent().map_or(Ok(()), file::sync_directory),
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(failure) => Err(failure),
     }

@@ -27,11 +27,11 @@ pub(super) struct HeadConfirmations {
     /// The charter of the last head that was noted.
     charter: Option<CharterId>,
     /// Once they were enough, this machine's clock is right: from then on it tells what is too old.
-    enough: bool,
+    pub(super) enough: bool,
     /// Whether a head was fresh once they were enough.
     was_fresh: bool,
     /// The largest size that k coordinators have shown, while a survivor may rely on it.
-    served: Option<TreeSize>,
+    pub(super) served: Option<TreeSize>,
 }
 
 impl HeadConfirmations {
@@ -67,15 +67,5 @@ impl HeadConfirmations {
         let mut shown: Vec<TreeSize> = shown.collect();
         shown.sort_unstable();
         shown.into_iter().nth_back(usize::try_from(charter.threshold).ok()?.checked_sub(1)?)
-    }
-
-    /// Whether they were.
-    pub(super) const fn is_enough(&self) -> bool {
-        self.enough
-    }
-
-    /// Returns the largest size that k coordinators have shown while a declaration holds a slot.
-    pub(super) const fn served(&self) -> Option<TreeSize> {
-        self.served
     }
 }

@@ -59,7 +59,7 @@ pub use self::pin::Anchor;
 pub use self::refused::TrustRefused;
 use self::refused::refused_head;
 use self::registers::Registers;
-use self::source::Source;
+use self::source::{ProvisionalLeaves, Source};
 use self::successor::Successors;
 pub use self::view::{Alarm, DecisionStatus, Ordered, View};
 use crate::host::clock::Step;
@@ -326,12 +326,12 @@ impl Trust {
     fn pump(&mut self, id: u64, now: LogTime) -> Result<Advance, TrustRefused> {
         let base = self.trusted.as_ref().map(|trusted| &trusted.history);
         let Some(source) = self.sources.get_mut(&id) else { return Ok(Advance::default()) };
-        let reached = match source.judge(id, self.trusted.as_ref()) {
+        let (reached, head) = match source.judge(id, self.trusted.as_ref()) {
             Ok(Some(reached)) => reached,
             Ok(None) => return Ok(Advance::default()),
             // The leaves of a fork seldom follow from these: its head may be cosigned all the same.
             Err(refused) => {
-                let head = source.target().cloned();
+                let head = source.target.clone();
                 let judges = base.cloned();
                 if let (Some(head), Some(history)) = (head, judges) {
                     self.doubt(&history, &head, now);
@@ -341,21 +341,20 @@ impl Trust {
         };
         // The signatures first: what k keys signed is evidence, whatever came with it.
         let latest = latest(&reached.history, now);
-        let verified = verify(&reached.history, &reached.head, latest, id)?;
-        if let Err(refused) = check_root(&reached.history, &reached.head, id) {
-            self.doubt(&reached.history, &reached.head, now);
+        let verified = verify(&reached.history, &head, latest, id)?;
+        if let Err(refused) = check_root(&reached.history, &head, id) {
+            self.doubt(&reached.history, &head, now);
             return Err(refused);
         }
         self.check_pin(&reached.history, &reached.registers)?;
         self.has_pin = true;
         self.roots.extend(reached.roots);
         self.hearing.note(id, (&reached.history, &verified), now);
-        let (history, head, bans) = (reached.history, reached.head, reached.bans);
-        let (isolations, registers) = (reached.isolations, reached.registers);
+        let ProvisionalLeaves { history, bans, isolations, registers, evidence, .. } = reached;
         self.remembered.take_if(|it| it.is_part_of(&history, &registers));
         self.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
         self.judge_doubt()?;
-        Ok(Advance { evidence: reached.evidence, grew: Growth::Larger })
+        Ok(Advance { evidence, grew: Growth::Larger })
     }
 
     fn adopt(&mut self, trusted: VerifiedLog) {

@@ -18,51 +18,32 @@ const PENDING_BYTES_MAX: usize = 8 << 20;
 /// Beyond this many evidence leaves, one advance reports only the first against each further key.
 const EVIDENCE_MAX: usize = 1_024;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Source {
     /// The next leaf it has to send.
     next: u64,
     pending: VecDeque<Vec<u8>>,
     pending_bytes: usize,
     /// The head up to which leaves are verified. A newer one waits until this one is reached.
-    target: Option<CosignedHead>,
+    pub(super) target: Option<CosignedHead>,
     newest: Option<CosignedHead>,
     ahead: Option<ProvisionalLeaves>,
 }
 
 /// The validated leaves above the verified head. They are provisional until their own head is verified.
 #[derive(Debug)]
-struct ProvisionalLeaves {
-    history: History,
-    bans: Bans,
-    isolations: Isolations,
-    registers: Registers,
-    roots: VecDeque<(TreeSize, Hash)>,
-    evidence: Vec<(Digest, VerifierKey)>,
-}
-
-/// The validated leaves up to a head.
-#[derive(Debug)]
-pub(super) struct ValidatedPrefix {
+pub(super) struct ProvisionalLeaves {
     pub(super) history: History,
     pub(super) bans: Bans,
     pub(super) isolations: Isolations,
     pub(super) registers: Registers,
-    pub(super) head: CosignedHead,
     pub(super) roots: VecDeque<(TreeSize, Hash)>,
     pub(super) evidence: Vec<(Digest, VerifierKey)>,
 }
 
 impl Source {
     pub(super) fn new(size: TreeSize) -> Self {
-        Self {
-            next: size.get(),
-            pending: VecDeque::new(),
-            pending_bytes: 0,
-            target: None,
-            newest: None,
-            ahead: None,
-        }
+        Self { next: size.get(), ..Self::default() }
     }
 
     /// Takes a leaf; one that is verified already is skipped. Only the next one is taken, whatever is
@@ -100,17 +81,12 @@ impl Source {
         }
     }
 
-    /// Returns the head up to which leaves are verified.
-    pub(super) fn target(&self) -> Option<&CosignedHead> {
-        self.target.as_ref()
-    }
-
     /// Validates the received leaves, and returns the result once the target is reached.
     pub(super) fn judge(
         &mut self,
         source_id: u64,
         base: Option<&VerifiedLog>,
-    ) -> Result<Option<ValidatedPrefix>, TrustRefused> {
+    ) -> Result<Option<(ProvisionalLeaves, CosignedHead)>, TrustRefused> {
         let Some(target) = &self.target else { return Ok(None) };
         let size = target.checkpoint.size;
         while self.judged(base) < size {
@@ -124,15 +100,7 @@ impl Source {
         }
         let head = self.target.take();
         self.target = self.newest.take();
-        Ok(self.ahead.take().zip(head).map(|(ahead, head)| ValidatedPrefix {
-            history: ahead.history,
-            bans: ahead.bans,
-            isolations: ahead.isolations,
-            registers: ahead.registers,
-            head,
-            roots: ahead.roots,
-            evidence: ahead.evidence,
-        }))
+        Ok(self.ahead.take().zip(head))
     }
 
     fn judged(&self, base: Option<&VerifiedLog>) -> TreeSize {

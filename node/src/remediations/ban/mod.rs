@@ -319,10 +319,6 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         Description { system, kinds, judges, gaps }
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
-    }
-
     fn goes_on(&self, _kind: Kind) -> bool {
         true
     }

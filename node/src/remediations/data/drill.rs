@@ -52,12 +52,11 @@ fn witness(backup: Option<&Backup>) -> Witness {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for TestRestore {
     fn describe(&self) -> Description {
-        let kinds = PARAMETERS.kinds.to_vec();
-        Description { system: "drill".to_owned(), judges: kinds.clone(), kinds, gaps: Vec::new() }
+        Description::judging("drill", PARAMETERS.kinds, &[])
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+    fn parameters(&self) -> Option<Parameters> {
+        Some(PARAMETERS)
     }
 
     /// Measures nothing, because signals would list the store every five seconds.

@@ -64,7 +64,7 @@ use self::system::System;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, DiskError, Execution, Measure, MeasuredEffect, MemberReader,
-    Observation, Order, Parameters, PermitOffers, Plan, Preflight, PrepareRefused, Prepared,
+    Observation, Order, PermitOffers, Plan, Preflight, PrepareRefused, Prepared,
     Witness,
 };
 use crate::member::service::Service;
@@ -119,12 +119,7 @@ impl Data {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for Data {
     fn describe(&self) -> Description {
-        let (system, kinds) = (NAME.to_owned(), self.kinds.clone());
-        Description { system, judges: kinds.clone(), kinds, gaps: Vec::new() }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::judging(NAME, &self.kinds, &[])
     }
 
     fn roles(&self) -> Roles<'_> {

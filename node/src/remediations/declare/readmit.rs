@@ -43,7 +43,7 @@ pub(crate) struct ReadmitAdapter {
     member: String,
     config: GateConfig,
     /// The adapter for `method join`, with the name of the table that provides it.
-    joiner: Option<(AdapterName, Arc<dyn Adapter>)>,
+    pub(crate) joiner: Option<(AdapterName, Arc<dyn Adapter>)>,
 }
 
 impl ReadmitAdapter {
@@ -51,11 +51,6 @@ impl ReadmitAdapter {
     #[must_use]
     pub(crate) fn new(member: &str, config: GateConfig) -> Self {
         Self { member: member.to_owned(), config, joiner: None }
-    }
-
-    /// Passes `method join` on to `joiner`.
-    pub(crate) fn joining_by(self, joiner: Option<(AdapterName, Arc<dyn Adapter>)>) -> Self {
-        Self { joiner, ..self }
     }
 
     /// Returns the joiner if the action asks for it.
@@ -227,17 +222,12 @@ pub(crate) fn has_opened_gate(config: &GateConfig, prepared: &Prepared) -> bool 
 #[quorate_macros::cache_send_proofs]
 impl Adapter for ReadmitAdapter {
     fn describe(&self) -> Description {
-        Description {
-            system: "gate".into(),
-            kinds: vec![Kind::Readmit],
-            // No other agent can inspect that host's directory.
-            judges: Vec::new(),
-            gaps: Vec::new(),
-        }
+        // No other agent can inspect that host's directory.
+        Description::not_judging("gate", PARAMETERS.kinds, &[])
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+    fn parameters(&self) -> Option<Parameters> {
+        Some(PARAMETERS)
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

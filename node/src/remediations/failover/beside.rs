@@ -12,8 +12,8 @@ use quorate_attest::remediation::Kind;
 
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan, Preflight,
-    PrepareRefused, Prepared, fencing,
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
+    Preflight, PrepareRefused, Prepared, fencing,
 };
 use crate::observe::agent_state::AgentState;
 
@@ -46,6 +46,10 @@ impl Adapter for FenceBeside {
         both.judges.retain(|kind| system.judges.contains(kind));
         both.gaps.extend(system.gaps);
         both
+    }
+
+    fn parameters(&self) -> Option<Parameters> {
+        Some(Parameters::UNTOLD)
     }
 
     fn is_built_in(&self, action: &Action) -> bool {

@@ -251,18 +251,8 @@ impl Isolate {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for Isolate {
     fn describe(&self) -> Description {
-        Description {
-            system: "fence".to_owned(),
-            kinds: PARAMETERS.kinds.to_vec(),
-            judges: PARAMETERS.kinds.to_vec(),
-            gaps: vec![
-                "only a start behind `quorate gate` is refused to an isolated member".into(),
-            ],
-        }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        let gap = "only a start behind `quorate gate` is refused to an isolated member";
+        Description::judging("fence", PARAMETERS.kinds, &[gap])
     }
 
     async fn probe(&self, action: &Action, _deadline: Duration) -> Observation {
@@ -309,10 +299,8 @@ impl Adapter for Isolate {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        match Box::pin(self.run(&prepared.action, order)).await {
-            Ok(detail) => Execution::applied(detail),
-            Err(ended) => ended,
-        }
+        let acted = Box::pin(self.run(&prepared.action, order)).await;
+        acted.map_or_else(|ended| ended, Execution::applied)
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {

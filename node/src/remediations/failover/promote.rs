@@ -341,10 +341,6 @@ impl Adapter for Promote {
         }
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
-    }
-
     fn roles(&self) -> Roles<'_> {
         let is_member = self.group.members.contains(&self.fence.own);
         let reader: &dyn MemberReader = &*self.group.driver;
@@ -423,10 +419,8 @@ impl Adapter for Promote {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        match Box::pin(self.run(&prepared.action, order)).await {
-            Ok(detail) => Execution::applied(detail),
-            Err(ended) => ended,
-        }
+        let acted = Box::pin(self.run(&prepared.action, order)).await;
+        acted.map_or_else(|ended| ended, Execution::applied)
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {

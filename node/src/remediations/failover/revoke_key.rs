@@ -85,16 +85,7 @@ fn missing(action: &Action, now: &Witness) -> Option<&'static str> {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for RevokeKey {
     fn describe(&self) -> Description {
-        Description {
-            system: "revoke-key".to_owned(),
-            kinds: PARAMETERS.kinds.to_vec(),
-            judges: Vec::new(),
-            gaps: Vec::new(),
-        }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::not_judging("revoke-key", PARAMETERS.kinds, &[])
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {

@@ -281,10 +281,6 @@ impl Adapter for HostCare {
         Description { system: "host".into(), judges: kinds.clone(), kinds, gaps }
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
-    }
-
     fn check_params(&self, kind: Kind, params: &[Param]) -> Result<(), PrepareRefused> {
         if params.iter().any(|param| param.key.as_str() == limit::LIMIT) {
             choose(self.limits.iter(), (kind, params), limit::LIMIT)?;

@@ -53,7 +53,7 @@ impl Adapter for JudgedRestart {
         self.restarter.describe()
     }
 
-    fn parameters(&self) -> Parameters {
+    fn parameters(&self) -> Option<Parameters> {
         self.restarter.parameters()
     }
 
@@ -116,4 +116,15 @@ impl Adapter for JudgedRestart {
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         self.restarter.rollback(prepared, order).await
     }
+}
+
+/// Checks that `action` restarts `target`, the member beside this agent.
+fn check_target(action: &Action, target: &str) -> Result<(), PrepareRefused> {
+    if action.kind != Kind::Restart {
+        return Err(PrepareRefused::KindUnknown { kind: action.kind });
+    }
+    if action.target.as_str() != target {
+        return Err(action.refuse_target(format!("this agent runs beside {target}")));
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
+use super::check_target;
 use crate::action::role::{MemberControl, Roles};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Halted, Interruption, Measure,
@@ -62,16 +63,6 @@ impl ProcessAdapter {
     #[must_use]
     pub fn supervisor(&self) -> &Supervisor {
         &self.supervisor
-    }
-
-    fn check_target(&self, action: &Action) -> Result<(), PrepareRefused> {
-        if action.kind != Kind::Restart {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
-        if action.target.as_str() != self.target {
-            return Err(action.refuse_target(format!("this agent runs beside {}", self.target)));
-        }
-        Ok(())
     }
 
     async fn measure(&self, deadline: Duration) -> Witness {
@@ -154,39 +145,6 @@ impl ProcessAdapter {
         self.supervisor.start().await
     }
 
-    async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let (begin, recheck) = (Instant::now(), RECHECK.min(order.deadline / 4));
-        let before = prepared.witness.get(PROCESS).value().map(str::to_owned);
-        let now = self.supervisor.find();
-        // Proof by probe: another process than the one measured runs already and answers.
-        if let Some(running) = now
-            && Some(running.text()) != before
-            && self.answers_now(recheck).await
-        {
-            return Execution::new(Answer::AlreadyApplied, format!("{} runs", running.text()));
-        }
-        let conditions = self.conditions(&prepared.action, &self.measure(recheck).await);
-        if let Some(unmet) = Precondition::first_unmet(&conditions) {
-            return Execution::refused(&unmet.fact);
-        }
-        if let Err(refusal) = order.after_checks(begin.elapsed().saturating_sub(recheck)) {
-            return refusal;
-        }
-        let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
-        match order.within(left, self.replace(now, left)).await {
-            Err(why) => self.give_up(now, why).await,
-            Ok(Ok(running)) => Execution::applied(format!("started {}", running.text())),
-            Ok(Err(failure @ (SupervisorError::NoCommand | SupervisorError::Start { .. }))) => {
-                Execution::failed(failure)
-            }
-            Ok(Err(
-                failure @ (SupervisorError::Unkillable { .. }
-                | SupervisorError::Signal { .. }
-                | SupervisorError::PidFile { .. }),
-            )) => Execution::unknown(failure),
-        }
-    }
-
     /// Kills what this action has started, so that nothing of it goes on by itself. A process
     /// that was there before is not the action's.
     async fn give_up(&self, before: Option<Running>, why: Interruption) -> Execution {
@@ -265,16 +223,12 @@ impl ProcessAdapter {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for ProcessAdapter {
     fn describe(&self) -> Description {
-        Description {
-            system: PROCESS.into(),
-            kinds: vec![Kind::Restart],
-            judges: vec![Kind::Restart],
-            gaps: vec!["a process that ignores SIGKILL cannot be restarted".into()],
-        }
+        let gap = "a process that ignores SIGKILL cannot be restarted";
+        Description::judging(PROCESS, PARAMETERS.kinds, &[gap])
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+    fn parameters(&self) -> Option<Parameters> {
+        Some(PARAMETERS)
     }
 
     fn roles(&self) -> Roles<'_> {
@@ -282,7 +236,7 @@ impl Adapter for ProcessAdapter {
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
-        if self.check_target(action).is_err() {
+        if check_target(action, &self.target).is_err() {
             return Observation { signals: BTreeMap::new() };
         }
         Observation::of(&self.measure(deadline).await)
@@ -294,14 +248,43 @@ impl Adapter for ProcessAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        self.check_target(action)?;
+        check_target(action, &self.target)?;
         let witness = self.measure(deadline).await;
         let preconditions = self.conditions(action, &witness);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        self.run(prepared, order).await
+        let (begin, recheck) = (Instant::now(), RECHECK.min(order.deadline / 4));
+        let before = prepared.witness.get(PROCESS).value().map(str::to_owned);
+        let now = self.supervisor.find();
+        // Proof by probe: another process than the one measured runs already and answers.
+        if let Some(running) = now
+            && Some(running.text()) != before
+            && self.answers_now(recheck).await
+        {
+            return Execution::new(Answer::AlreadyApplied, format!("{} runs", running.text()));
+        }
+        let conditions = self.conditions(&prepared.action, &self.measure(recheck).await);
+        if let Some(unmet) = Precondition::first_unmet(&conditions) {
+            return Execution::refused(&unmet.fact);
+        }
+        if let Err(refusal) = order.after_checks(begin.elapsed().saturating_sub(recheck)) {
+            return refusal;
+        }
+        let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
+        match order.within(left, self.replace(now, left)).await {
+            Err(why) => self.give_up(now, why).await,
+            Ok(Ok(running)) => Execution::applied(format!("started {}", running.text())),
+            Ok(Err(failure @ (SupervisorError::NoCommand | SupervisorError::Start { .. }))) => {
+                Execution::failed(failure)
+            }
+            Ok(Err(
+                failure @ (SupervisorError::Unkillable { .. }
+                | SupervisorError::Signal { .. }
+                | SupervisorError::PidFile { .. }),
+            )) => Execution::unknown(failure),
+        }
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {

@@ -12,6 +12,7 @@ use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::check_target;
 use crate::action::role::{MemberControl, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Halted, Measure, MeasuredEffect, Observation, Order,
@@ -227,16 +228,8 @@ impl ServiceAdapter {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for ServiceAdapter {
     fn describe(&self) -> Description {
-        Description {
-            system: TABLE.into(),
-            kinds: vec![Kind::Restart],
-            judges: vec![Kind::Restart],
-            gaps: vec!["the member's manager may also act by itself".into()],
-        }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        let gap = "the member's manager may also act by itself";
+        Description::judging(TABLE, PARAMETERS.kinds, &[gap])
     }
 
     fn roles(&self) -> Roles<'_> {
@@ -256,12 +249,7 @@ impl Adapter for ServiceAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        if action.kind != Kind::Restart {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
-        if action.target.as_str() != self.target {
-            return Err(action.refuse_target(format!("this agent runs beside {}", self.target)));
-        }
+        check_target(action, &self.target)?;
         let now = self.look(deadline).await.map_err(PrepareRefused::no_witness)?;
         let (witness, preconditions) = (now.witness(), vec![self.condition(action, &now)]);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })

@@ -59,19 +59,11 @@ struct SystemdConfig {
     #[serde(default)]
     dependency: BTreeMap<String, DependencyConfig>,
     /// Milliseconds within which a restarted unit must be active and answer.
-    #[serde(default = "start_ms")]
+    #[serde(default = "crate::host::number::<30_000>")]
     start_ms: u64,
     /// Milliseconds for which it then must stay so.
-    #[serde(default = "stable_ms")]
+    #[serde(default = "crate::host::number::<30_000>")]
     stable_ms: u64,
-}
-
-fn start_ms() -> u64 {
-    30_000
-}
-
-fn stable_ms() -> u64 {
-    30_000
 }
 
 #[derive(Debug, Clone)]
@@ -361,10 +353,6 @@ impl Adapter for SystemdAdapter {
         Description { system: "systemd".into(), judges: kinds.clone(), kinds, gaps }
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
-    }
-
     fn roles(&self) -> Roles<'_> {
         Roles { member: Some(self), ..Roles::default() }
     }
@@ -384,13 +372,9 @@ impl Adapter for SystemdAdapter {
         let unit = self.unit(action)?;
         let state = within(deadline, self.look(unit)).await;
         let state = state.map_err(|failed| PrepareRefused::NoWitness { why: failed.text() })?;
-        let condition = self.condition(action, unit, &state);
-        Ok(Prepared {
-            action: action.clone(),
-            plan: plan.clone(),
-            witness: state.witness(),
-            preconditions: vec![condition],
-        })
+        let (witness, preconditions) =
+            (state.witness(), vec![self.condition(action, unit, &state)]);
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

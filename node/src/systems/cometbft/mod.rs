@@ -207,12 +207,7 @@ fn measure(value: Option<impl ToString>) -> Measure {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for CometAdapter {
     fn describe(&self) -> Description {
-        let (kinds, judges, gaps) = Default::default();
-        Description { system: profile::NAME.into(), kinds, judges, gaps }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::judging(profile::NAME, &[], &[])
     }
 
     fn roles(&self) -> Roles<'_> {

@@ -24,12 +24,11 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
-use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::transport::{Access, Credentials, Failure, Server};
+use crate::transport::{Access, Authorization, Credentials, Failure, Server};
 
 /// The timeout of a login.
 const LOGIN: Duration = Duration::from_secs(20);
@@ -37,6 +36,8 @@ const LOGIN: Duration = Duration::from_secs(20);
 const REFUSED: Duration = Duration::from_secs(10);
 /// The time without an answer after which a token is suspected.
 const STALE_TOKEN: Duration = Duration::from_secs(2);
+/// The header that carries the token of a login.
+const TOKEN: &str = "token";
 
 /// The reason why a call has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -144,7 +145,7 @@ impl CallFailed {
 #[derive(Debug, Clone, Default)]
 struct Session {
     /// Marked as sensitive, so that it is never printed.
-    token: Option<AsciiMetadataValue>,
+    token: Option<Authorization>,
     /// The digest of the credentials that etcd last checked, and whether it accepted them.
     judged: Option<(Fingerprint, bool)>,
     /// The time at which etcd last refused them.
@@ -170,29 +171,7 @@ impl std::fmt::Debug for Fingerprint {
     }
 }
 
-/// The header `token`.
-#[derive(Clone)]
-struct Token(Option<AsciiMetadataValue>);
-
-impl Token {
-    fn of(text: &str) -> Self {
-        Self(AsciiMetadataValue::try_from(text).ok().map(|mut token| {
-            token.set_sensitive(true);
-            token
-        }))
-    }
-}
-
-impl Interceptor for Token {
-    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        if let Some(token) = &self.0 {
-            request.metadata_mut().insert("token", token.clone());
-        }
-        Ok(request)
-    }
-}
-
-type Connection = InterceptedService<Channel, Token>;
+type Connection = InterceptedService<Channel, Authorization>;
 
 #[derive(Debug, Clone)]
 pub(super) struct Client {
@@ -231,7 +210,7 @@ impl Client {
         F: FnOnce(Connection) -> Fut + Send,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let token = Token(self.session.borrow().token.clone());
+        let token = self.session.borrow().token.clone().unwrap_or_default();
         let left = end.saturating_duration_since(Instant::now());
         let called =
             self.server.grpc(left, |channel| call(InterceptedService::new(channel, token)));
@@ -282,7 +261,8 @@ impl Client {
         let (name, password) = match credentials.map_err(|it| CallFailed::of(it, end))? {
             Some(Credentials::Password { user, password }) => (user, password),
             Some(Credentials::Token(token)) => {
-                self.session.send_modify(|session| session.token = Token::of(&token).0);
+                let token = Authorization::new(TOKEN, token.as_bytes());
+                self.session.send_modify(|session| session.token = Some(token));
                 return Ok(());
             }
             None => return Ok(()),
@@ -295,7 +275,7 @@ impl Client {
         match self.once(end, ask).await {
             Ok(answer) => {
                 self.session.send_modify(|session| {
-                    session.token = Token::of(&answer.token).0;
+                    session.token = Some(Authorization::new(TOKEN, answer.token.as_bytes()));
                     session.judged = Some((fingerprint, true));
                 });
                 Ok(())

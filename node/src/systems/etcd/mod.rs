@@ -293,19 +293,11 @@ impl Liveness {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for EtcdAdapter {
     fn describe(&self) -> Description {
-        Description {
-            system: "etcd".into(),
-            kinds: Act::KINDS.to_vec(),
-            judges: Act::KINDS.to_vec(),
-            gaps: vec![
-                "after a compaction, keys are compared by count and by samples, not by hash".into(),
-                "only the newest file of the write-ahead log is checked before the survivor is stopped".into(),
-            ],
-        }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        let gaps = [
+            "after a compaction, keys are compared by count and by samples, not by hash",
+            "only the newest file of the write-ahead log is checked before the survivor is stopped",
+        ];
+        Description::judging("etcd", &Act::KINDS, &gaps)
     }
 
     fn roles(&self) -> Roles<'_> {

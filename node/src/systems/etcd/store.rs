@@ -141,7 +141,7 @@ impl Store {
                 let is_current = |scan: &Arc<Scan>| {
                     let then = scan.held.hash.map(|(_, compacted)| compacted);
                     (scan.inode, scan.held.revision, then)
-                        == (bolt.inode(), revision, Some(compacted))
+                        == (bolt.inode, revision, Some(compacted))
                 };
                 match last.clone().filter(is_current) {
                     Some(current) => Ok(current),
@@ -276,7 +276,7 @@ fn revision_in(bytes: &[u8]) -> io::Result<i64> {
 /// Counts the keys at `revision` and computes the hash that etcd's `HashKV` returns for it.
 fn scan(bolt: &Bolt, revision: i64, compacted: i64) -> io::Result<Scan> {
     let found = scan_by(&|visit| bolt.each("key", visit), revision, compacted)?;
-    Ok(Scan { inode: bolt.inode(), ..found })
+    Ok(Scan { inode: bolt.inode, ..found })
 }
 
 /// Scans the entries that `each` visits, in the order of their revisions.

@@ -18,7 +18,7 @@ use crate::member::site::Site;
 use crate::member::stop_check::Remains;
 use crate::observe::own_ids::OwnIds;
 use crate::observe::peers::Peers;
-use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
+use crate::remediations::external::exec::{Caller, ExecAdapter};
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::Server;
 
@@ -50,12 +50,8 @@ struct LedgerConfig {
     /// The settings for declarations. Without them none is executed.
     declare: Option<DeclareConfig>,
     /// Milliseconds until a change shows on every node.
-    #[serde(default = "verify_ms")]
+    #[serde(default = "crate::host::number::<30_000>")]
     verify_ms: u64,
-}
-
-fn verify_ms() -> u64 {
-    30_000
 }
 
 /// The table `[adapter.inferadb-ledger.declare]`.
@@ -125,14 +121,10 @@ fn declare(
     let sample =
         |one: SampleConfig| Sample { vault: vault(one.organization, one.vault), key: one.key };
     let procedure = config.procedure.map(|command| {
-        table.note_program("declare.procedure", &Program::new(&command));
-        ExecAdapter::new(ExecConfig {
-            command,
-            kinds: Vec::new(),
-            finds: Vec::new(),
-            directory: None,
-        })
-        .map_err(|refused| table.refuse("declare.procedure", &refused.word, "no such kind"))
+        let program = Program::new(command);
+        table.note_program("declare.procedure", &program);
+        ExecAdapter::by(Caller::Program(program), &[], &[])
+            .map_err(|refused| table.refuse("declare.procedure", &refused.word, "no such kind"))
     });
     Ok(Declare {
         copies: Copies::new(data_dir, forensic_dir),

@@ -229,27 +229,6 @@ impl LedgerAdapter {
         answer(said)
     }
 
-    async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let wanted = match wanted(&prepared.action) {
-            Ok(wanted) => wanted,
-            Err(why) => return Execution::refused(why),
-        };
-        if matches!(wanted, Change::Recover { .. }) && member(&prepared.action) != self.member {
-            return Execution::refused(format!("this agent runs beside member:{}", self.member));
-        }
-        let now = self.ask(order.deadline).await;
-        if prepared.unmet().is_none() && done(&wanted, &now) {
-            return Execution::new(Answer::AlreadyApplied, "every answering node shows the change");
-        }
-        let conditions = self.conditions(&prepared.action, &wanted, &now);
-        if let Err(why) = Precondition::require(&conditions) {
-            return Execution::refused(why);
-        }
-        let called =
-            order.unless_abandoned(self.call(&prepared.action, &wanted, &now, order)).await;
-        called.unwrap_or_else(|| Execution::unknown(Interruption::Abandoned))
-    }
-
     async fn judge(
         &self,
         prepared: &Prepared,
@@ -339,10 +318,6 @@ impl Adapter for LedgerAdapter {
         }
     }
 
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
-    }
-
     /// Declarations and joins are this agent's own work; everything else a node does when it is asked, and it
     /// recovers a vault for as long as that takes.
     fn goes_on(&self, kind: Kind) -> bool {
@@ -408,7 +383,24 @@ impl Adapter for LedgerAdapter {
         if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.join(declare, prepared, order).await;
         }
-        self.run(prepared, order).await
+        let wanted = match wanted(&prepared.action) {
+            Ok(wanted) => wanted,
+            Err(why) => return Execution::refused(why),
+        };
+        if matches!(wanted, Change::Recover { .. }) && member(&prepared.action) != self.member {
+            return Execution::refused(format!("this agent runs beside member:{}", self.member));
+        }
+        let now = self.ask(order.deadline).await;
+        if prepared.unmet().is_none() && done(&wanted, &now) {
+            return Execution::new(Answer::AlreadyApplied, "every answering node shows the change");
+        }
+        let conditions = self.conditions(&prepared.action, &wanted, &now);
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(why);
+        }
+        let called =
+            order.unless_abandoned(self.call(&prepared.action, &wanted, &now, order)).await;
+        called.unwrap_or_else(|| Execution::unknown(Interruption::Abandoned))
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
@@ -467,7 +459,8 @@ impl Adapter for LedgerAdapter {
 #[quorate_macros::cache_send_proofs]
 impl ClusterView for LedgerAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.own_position(deadline).await
+        let says = self.own_status(deadline).await.ok()?;
+        (says.is_member() && says.emptied().is_none()).then(|| says.position())
     }
 
     fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {

@@ -14,12 +14,6 @@ const CATCH_UP_MAX: u64 = 20;
 const ESTIMATE: Duration = Duration::from_secs(30);
 
 impl LedgerAdapter {
-    /// Sums the heights of the own node's vaults. A node that holds no data has no position.
-    pub(super) async fn own_position(&self, deadline: Duration) -> Option<u64> {
-        let says = self.own_status(deadline).await.ok()?;
-        (says.is_member() && says.emptied().is_none()).then(|| says.position())
-    }
-
     pub(super) fn preflight_of(&self, prepared: Prepared) -> Preflight {
         let Prepared { action, witness, preconditions, .. } = prepared;
         let mut preflight = Preflight::new(preconditions);

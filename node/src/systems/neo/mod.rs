@@ -279,17 +279,12 @@ fn move_away(store: &std::path::Path) -> std::io::Result<()> {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for NeoAdapter {
     fn describe(&self) -> Description {
-        let kinds = vec![Kind::ForceViewChange, Kind::ResetPeers, Kind::Restart];
-        let gaps = vec![
-            "no RPC shows a view or forces one: a view is seen only in a finished block".to_owned(),
-            "other nodes are known only from their messages and their agents' readings".to_owned(),
-            "only a validator's own agent can tell that it has not committed".to_owned(),
+        let gaps = [
+            "no RPC shows a view or forces one: a view is seen only in a finished block",
+            "other nodes are known only from their messages and their agents' readings",
+            "only a validator's own agent can tell that it has not committed",
         ];
-        Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::judging("neo n3", PARAMETERS.kinds, &gaps)
     }
 
     fn roles(&self) -> Roles<'_> {

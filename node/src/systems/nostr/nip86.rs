@@ -37,7 +37,7 @@ struct Nip86Config {
     /// File with the secret key of a relay administrator: 64 hexadecimal digits, mode 0600.
     key_file: PathBuf,
     /// Milliseconds until a change shows.
-    #[serde(default = "patience_ms")]
+    #[serde(default = "crate::host::number::<2_000>")]
     patience_ms: u64,
     /// Whether a relay without `unbanpubkey` may lift a ban by adding the key to its allow list.
     #[serde(default)]
@@ -46,10 +46,6 @@ struct Nip86Config {
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
     flood: Option<FloodConfig>,
-}
-
-fn patience_ms() -> u64 {
-    2_000
 }
 
 pub(crate) fn build(

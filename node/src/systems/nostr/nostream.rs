@@ -46,16 +46,12 @@ struct NostreamConfig {
     /// File with the admin password, mode 0600.
     password_file: PathBuf,
     /// Milliseconds until a change shows in every worker.
-    #[serde(default = "patience_ms")]
+    #[serde(default = "crate::host::number::<4_000>")]
     patience_ms: u64,
     control: Option<ControlConfig>,
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
     flood: Option<FloodConfig>,
-}
-
-fn patience_ms() -> u64 {
-    4_000
 }
 
 pub(crate) fn build(

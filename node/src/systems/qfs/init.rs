@@ -44,14 +44,6 @@ pub(crate) fn include(bridge: &str) -> Include {
              enable = {enable}\ndisable = {disable}\ncheck = {check}\n"
         );
     }
-    Include {
-        file: "qfs.toml".to_owned(),
-        text,
-        access: String::new(),
-        agent_tables: DEADLINES.to_owned(),
-        unit: None,
-        first_start: Vec::new(),
-        setup: None,
-        warnings: Vec::new(),
-    }
+    let (file, agent_tables) = ("qfs.toml".to_owned(), DEADLINES.to_owned());
+    Include { file, text, agent_tables, ..Include::default() }
 }

@@ -82,15 +82,11 @@ struct QfsConfig {
     command: Vec<String>,
     directory: Option<PathBuf>,
     /// Milliseconds after which a registry or telemetry snapshot is stale.
-    #[serde(default = "snapshot_ms")]
+    #[serde(default = "crate::host::number::<300_000>")]
     snapshot_ms: u64,
     /// Whether the program executes `promote-replay`.
     #[serde(default)]
     promotes: bool,
-}
-
-fn snapshot_ms() -> u64 {
-    300_000
 }
 
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
@@ -193,20 +189,13 @@ impl QfsAdapter {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for QfsAdapter {
     fn describe(&self) -> Description {
-        let gaps = vec![
-            "the engine moves no shard: an isolated node holds its copies until they are redistributed"
-                .to_owned(),
-            "storage proofs are constants and are not requested".to_owned(),
-            "the engine's own log omits content and status changes; a replay needs the bridge's journal"
-                .to_owned(),
-            "without a live engine behind the program every action is refused".to_owned(),
+        let gaps = [
+            "the engine moves no shard: an isolated node holds its copies until they are redistributed",
+            "storage proofs are constants and are not requested",
+            "the engine's own log omits content and status changes; a replay needs the bridge's journal",
+            "without a live engine behind the program every action is refused",
         ];
-        let kinds = self.kinds.clone();
-        Description { system: "qfs storage engine".into(), judges: kinds.clone(), kinds, gaps }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::judging("qfs storage engine", &self.kinds, &gaps)
     }
 
     fn roles(&self) -> Roles<'_> {

@@ -205,12 +205,7 @@ impl FileAdapter {
 #[quorate_macros::cache_send_proofs]
 impl Adapter for FileAdapter {
     fn describe(&self) -> Description {
-        let kinds = vec![Kind::DeclareDead];
-        Description { system: NAME.to_owned(), judges: kinds.clone(), kinds, gaps: Vec::new() }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
+        Description::judging(NAME, PARAMETERS.kinds, &[])
     }
 
     fn roles(&self) -> Roles<'_> {

@@ -54,12 +54,7 @@ impl Pending {
     }
 
     pub(super) fn remove(data_dir: &Path) -> Result<(), String> {
-        match std::fs::remove_file(Self::path(data_dir)) {
-            Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed
-                .and_then(|()| file::sync_directory(data_dir))
-                .map_err(|why| failed("remove", data_dir, &why)),
-        }
+        durable::remove(&Self::path(data_dir)).map_err(|why| failed("remove", data_dir, &why))
     }
 }
 

@@ -216,7 +216,7 @@ impl Monitor {
     /// Returns the offences that this agent has voted on, unless it has no data directory.
     pub(super) fn offences(&self) -> Option<OffenceFile> {
         let path = match self.adapters.evidence() {
-            Some(check) => check.offences().to_owned(),
+            Some(check) => check.offences.clone(),
             None => self.adapters.agent().data_dir().ok()?.join(OFFENCES_FILE),
         };
         let history = self.view.borrow().history()?.clone();

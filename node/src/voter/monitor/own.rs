@@ -57,7 +57,7 @@ impl Monitor {
         facts.extend(state.voters.facts());
         let view = self.view.borrow().clone();
         if let Some(history) = view.history() {
-            if let Some(place) = self.adapters.place() {
+            if let Some(place) = &self.adapters.place {
                 add_place(&mut facts, place);
             }
             if state.is_starting && !runs {

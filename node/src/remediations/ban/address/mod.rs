@@ -21,7 +21,7 @@ pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Measure, MeasuredEffect, Observation,
-    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
+    Order, Plan, Precondition, PrepareRefused, Prepared, Witness,
 };
 use crate::member::wait::Wait;
 
@@ -200,10 +200,6 @@ impl<B: Blocker> Adapter for AddressBan<B> {
     fn describe(&self) -> Description {
         let (system, gaps) = self.blocker.about();
         Description { system, kinds: PARAMETERS.kinds.to_vec(), judges: Vec::new(), gaps }
-    }
-
-    fn parameters(&self) -> Parameters {
-        PARAMETERS
     }
 
     fn goes_on(&self, _kind: Kind) -> bool {

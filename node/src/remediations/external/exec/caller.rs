@@ -35,13 +35,8 @@ impl Caller {
 
     /// Describes what an abandon cannot stop, if anything.
     pub(super) fn gap(&self) -> Option<String> {
-        match self {
-            Self::Program(_) => None,
-            Self::Http(_) | Self::JsonRpc(_) => Some(
-                "a request that the server has started continues after a deadline or an abandon"
-                    .into(),
-            ),
-        }
+        let gap = "a request that the server has started continues after a deadline or an abandon";
+        self.goes_on().then(|| gap.to_owned())
     }
 
     /// Whether a call may continue after the caller has stopped waiting.

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::action::{Action, ConditionResult, Finding, Measure, Precondition, Witness};
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 pub(super) struct Request<'a> {
     pub(super) call: &'static str,
     pub(super) kind: &'static str,
@@ -130,26 +130,12 @@ pub(super) fn request<'a>(call: &'static str, action: &'a Action) -> Request<'a>
         (param.key.as_str(), words.map(Word::as_str).collect())
     };
     let params = action.params.iter().map(words).collect();
-    Request {
-        call,
-        kind: action.kind.as_str(),
-        target: action.target.as_str(),
-        params,
-        order: None,
-        witness: None,
-    }
+    Request { target: action.target.as_str(), params, ..untargeted(call, action.kind) }
 }
 
 /// Returns a request that concerns no action.
-pub(super) fn untargeted(call: &'static str, kind: Kind) -> Request<'static> {
-    Request {
-        call,
-        kind: kind.as_str(),
-        target: "",
-        params: Vec::new(),
-        order: None,
-        witness: None,
-    }
+pub(super) fn untargeted<'a>(call: &'static str, kind: Kind) -> Request<'a> {
+    Request { call, kind: kind.as_str(), ..Request::default() }
 }
 
 pub(super) fn witness_json(witness: &Witness) -> BTreeMap<&str, Option<&str>> {

@@ -10,7 +10,6 @@ mod document;
 mod reading;
 mod start_alone;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,8 +32,8 @@ use self::document::{
 };
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Measure, MeasuredEffect, MemberReader,
-    Observation, Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
+    Action, Adapter, Description, Execution, Finding, MeasuredEffect, MemberReader, Observation,
+    Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::host::program::{CallFailed, Program};
 use crate::member::site::Site;
@@ -82,14 +81,13 @@ struct ExecTable {
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let ExecTable { command, kinds, finds, directory, position, readings, start_alone } =
         table.clone().read()?;
-    let config = ExecConfig { command, kinds, finds, directory };
-    if config.command.is_empty() {
+    if command.is_empty() {
         return Err(table.refuse("command", "[]", "it names no program"));
     }
-    let directory = config.directory.as_deref().map(|directory| site.path(directory));
-    let program = Program { directory: directory.clone(), ..Program::new(&config.command) };
+    let directory = directory.as_deref().map(|directory| site.path(directory));
+    let program = Program { directory, ..Program::new(command) };
     table.note_program("command", &program);
-    let adapter = ExecAdapter::new(ExecConfig { directory, ..config });
+    let adapter = ExecAdapter::by(Caller::Program(program), &kinds, &finds);
     let adapter =
         adapter.map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
     let adapter = ExecAdapter { has_position: position, ..adapter.configured(readings) };
@@ -312,15 +310,8 @@ impl Adapter for ExecAdapter {
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let request = request("probe", action);
-        match self.ask::<ProbeJson>(&request, deadline).await {
-            Ok(answered) => {
-                let signals = answered.signals.into_iter();
-                let signals = signals
-                    .map(|(name, value)| (name, value.map_or(Measure::Absent, Measure::Value)));
-                Observation { signals: signals.collect() }
-            }
-            Err(_) => Observation { signals: BTreeMap::new() },
-        }
+        let answered = self.ask::<ProbeJson>(&request, deadline).await;
+        Observation::of(&answered.map(|it| witness_of(it.signals)).unwrap_or_default())
     }
 
     async fn prepare(

@@ -47,7 +47,7 @@ use self::act::{Declaration, Method, Seat};
 use super::LedgerAdapter;
 use super::cluster::{Vault, heights};
 use crate::action::{
-    Action, Execution, MeasuredEffect, Order, PermitOffers, Plan, PrepareRefused, Prepared, Witness,
+    Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Witness,
 };
 use crate::host::{GateConfig, Supervisor};
 use crate::member::copies::Copies;
@@ -202,18 +202,6 @@ impl LedgerAdapter {
                 "{} survives, this agent is beside {}",
                 declared.survivor, self.member
             )),
-        }
-    }
-
-    pub(super) async fn verify_declaration(
-        &self,
-        declare: &Declare,
-        prepared: &Prepared,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        match Declaration::prepared(prepared) {
-            Ok(declared) => self.judged(declare, &declared, prepared, deadline).await,
-            Err(why) => MeasuredEffect::unmeasured(why),
         }
     }
 }

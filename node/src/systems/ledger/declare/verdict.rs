@@ -18,24 +18,27 @@ use crate::member::wait::Wait;
 impl LedgerAdapter {
     /// Measures the action's effect. [`super::back`] measures a rollback, because a running, complete survivor is the
     /// action's goal and never that of its rollback.
-    pub(super) async fn judged(
+    pub(in super::super) async fn verify_declaration(
         &self,
         declare: &Declare,
-        declared: &Declaration,
         prepared: &Prepared,
         deadline: Duration,
     ) -> MeasuredEffect {
+        let declared = match Declaration::prepared(prepared) {
+            Ok(declared) => declared,
+            Err(why) => return MeasuredEffect::unmeasured(why),
+        };
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
-            let now = self.measured(declare, declared, ASK).await;
+            let now = self.measured(declare, &declared, ASK).await;
             let after = now.witness(declare);
-            let (effect, difference) = match self.part(declared) {
-                Part::Survivor => self.kept(declare, declared, prepared, &now, &after).await,
+            let (effect, difference) = match self.part(&declared) {
+                Part::Survivor => self.kept(declare, &declared, prepared, &now, &after).await,
                 Part::Seat(seat) => {
                     self.seated(
                         declare,
-                        (declared, seat),
+                        (&declared, seat),
                         prepared,
                         (&now, &after),
                         &mut comparison,

@@ -20,7 +20,7 @@ use super::{is_pubkey, pubkey_of, relay};
 use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Finding, MeasuredEffect, Observation,
-    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared,
+    Order, Plan, Precondition, PrepareRefused, Prepared,
 };
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
@@ -42,7 +42,7 @@ pub(crate) struct FloodConfig {
     /// The number of events of one key within the window that is a flood.
     #[serde(default = "events")]
     events: usize,
-    #[serde(default = "window_seconds")]
+    #[serde(default = "crate::host::number::<60>")]
     window_seconds: u64,
     /// Public keys that may publish at any rate.
     #[serde(default)]
@@ -53,10 +53,6 @@ pub(crate) struct FloodConfig {
 /// one address can send to it at once (240).
 fn events() -> usize {
     200
-}
-
-fn window_seconds() -> u64 {
-    60
 }
 
 /// Checks the table `flood` of an adapter whose own settings are `outer`, and adds it to `inner`.
@@ -151,10 +147,6 @@ impl Adapter for FloodAdapter {
         description.judges = vec![Kind::BanPeer];
         description.gaps.push("a flood under many keys or with false dates is not detected".into());
         description
-    }
-
-    fn parameters(&self) -> Parameters {
-        self.inner.parameters()
     }
 
     fn goes_on(&self, kind: Kind) -> bool {
