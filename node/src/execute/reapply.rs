@@ -17,7 +17,8 @@ use quorate_attest::remediation::Kind;
 use quorate_platform::resolve;
 use tokio_util::sync::CancellationToken;
 
-use super::undo::{UndoHalt, confirmed_view};
+use super::Halt;
+use super::undo::confirmed_view;
 use crate::action::{Adapter, Order, Plan, Prepared, plan_of};
 use crate::execute::Executor;
 use crate::journal::{ArmedUndo, JournalError};
@@ -54,7 +55,7 @@ impl Checks {
 
 /// Checks the ban that has waited longest, and applies it if this host lacks it. One ban per call keeps
 /// a slow adapter from delaying decisions. Call it from the task that executes them.
-pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), UndoHalt> {
+pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), Halt> {
     let (view, now) = (executor.view.borrow().clone(), executor.clock.now());
     let Some(bans) = to_enforce(executor, &view, now) else { return Ok(()) };
     let mut last = std::mem::take(&mut checks.0);
@@ -116,7 +117,7 @@ async fn check(
     adapter: &dyn Adapter,
     ban: &BanDecision,
     plan: &Plan,
-) -> Result<Result<(), String>, UndoHalt> {
+) -> Result<Result<(), String>, Halt> {
     let measure = executor.deadlines.measure;
     let prepared =
         match resolve::timeout(measure * 2, adapter.prepare(&ban.action, plan, measure)).await {

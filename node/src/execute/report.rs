@@ -14,8 +14,9 @@ use quorate_attest::text::Statement as _;
 use quorate_proto::record::Record;
 use tokio::sync::watch;
 
+use super::Halt;
 use crate::action::{Execution, MeasuredEffect, Witness};
-use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle, Phase};
+use crate::journal::{Delivery, Entry, JournalHandle, Phase};
 use crate::log::quorum::{Asked, Quorum};
 use crate::log::trust::{DecisionStatus, View};
 
@@ -183,17 +184,6 @@ pub enum Round {
     SomePending,
 }
 
-/// The reason why the reporter stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum ReporterHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-    /// The agent is shutting down.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
-}
-
 impl Reporter {
     /// A reporter over this journal.
     #[must_use]
@@ -223,7 +213,7 @@ impl Reporter {
     }
 
     /// Sends each pending report once.
-    pub async fn send_pending(&self) -> Result<Round, ReporterHalt> {
+    pub async fn send_pending(&self) -> Result<Round, Halt> {
         let waits = |entry: &Entry| {
             entry.report.as_ref().is_some_and(|it| it.delivery == Delivery::Pending)
         };
@@ -258,7 +248,7 @@ impl Reporter {
     /// Resends to every coordinator the reports that were acknowledged a while ago but are not in
     /// the verified log. A Byzantine coordinator may have dropped them, which would leave the slot
     /// taken.
-    pub async fn send_unrecorded(&self) -> Result<(), ReporterHalt> {
+    pub async fn send_unrecorded(&self) -> Result<(), Halt> {
         let ended = |entry: &Entry| entry.phase == Phase::Done && entry.report.is_some();
         let told = self.journal.entries(ended).await?;
         for entry in told {

@@ -25,10 +25,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::Executor;
 use super::preflight::start::is_formed;
 use crate::adapters::Adapters;
-use crate::gate::stopper::StopperHalt;
 use crate::host::held;
 use crate::host::hold::{Hold, Stage};
-use crate::journal::{Journal, JournalHandle};
+use crate::journal::{Journal, JournalHalt, JournalHandle};
 use crate::probe::Probe;
 use crate::reading::Readings;
 
@@ -96,7 +95,7 @@ impl Starter {
     }
 
     /// Runs until the journal fails.
-    pub(crate) async fn run(mut self) -> Result<(), StopperHalt> {
+    pub(crate) async fn run(mut self) -> Result<(), JournalHalt> {
         // Dropping the set ends the task.
         let (mut beside, adapters) = (JoinSet::new(), self.adapters.clone());
         beside.spawn(async move {
@@ -115,7 +114,7 @@ impl Starter {
         }
     }
 
-    async fn look(&mut self, history: &History) -> Result<(), StopperHalt> {
+    async fn look(&mut self, history: &History) -> Result<(), JournalHalt> {
         let cluster = &self.readings.cluster;
         let takes_part = self.readings.own().is_some_and(|note| {
             note.reading.participating == Some(true) || note.reading.serving == Some(true)
@@ -209,7 +208,7 @@ impl Starter {
         probe.confirms_health(PROBE).await
     }
 
-    async fn hold(&self, history: &History, digest: Digest) -> Result<(), StopperHalt> {
+    async fn hold(&self, history: &History, digest: Digest) -> Result<(), JournalHalt> {
         let (names, now) = ((&self.readings.cluster, &self.member), self.readings.clock.now());
         let Some(hold) = Hold::for_start(names, history, digest, now) else { return Ok(()) };
         let write = move |journal: &mut Journal| match journal.held() {
@@ -228,7 +227,7 @@ impl Starter {
     }
 
     /// Begins the release, which the stopper completes. A tombstoned member stays held.
-    async fn release(&self, hold: Hold) -> Result<(), StopperHalt> {
+    async fn release(&self, hold: Hold) -> Result<(), JournalHalt> {
         if hold.stage != Stage::Holding {
             return Ok(());
         }

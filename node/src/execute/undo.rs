@@ -25,11 +25,12 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio_util::sync::CancellationToken;
 
+use super::Halt;
 use crate::action::{Order, Prepared};
 use crate::adapters::Adapters;
 use crate::execute::Executor;
 use crate::host::hold::enough;
-use crate::journal::{ArmedUndo, Entry, Journal, JournalClosed, JournalError, Phase};
+use crate::journal::{ArmedUndo, Entry, Journal, JournalError, Phase};
 use crate::log::trust::{BanDecision, View};
 
 /// The next step for an armed undo.
@@ -181,20 +182,9 @@ impl Retries {
     }
 }
 
-/// The reason why undos stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum UndoHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-    /// The agent is shutting down.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
-}
-
 /// Executes the due undos, disarms those that are done, and returns how many. Only the task that
 /// executes decisions may call it, so that an undo never overlaps an action.
-pub async fn run_due(executor: &Executor, retries: &mut Retries) -> Result<usize, UndoHalt> {
+pub async fn run_due(executor: &Executor, retries: &mut Retries) -> Result<usize, Halt> {
     let Executor { journal, adapters, .. } = executor;
     let (view, now) = (executor.view.borrow().clone(), executor.clock.now());
     let armed: Vec<(ArmedUndo, Due)> = journal

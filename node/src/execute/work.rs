@@ -18,13 +18,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::reapply::{self, Checks};
-use super::report::{Reporter, ReporterHalt, Round};
-use super::undo::{self, Retries, UndoHalt};
+use super::report::{Reporter, Round};
+use super::undo::{self, Retries};
 use crate::execute::{Executor, Halt, Settled};
 use crate::gate::grounds::Statements;
-use crate::gate::stopper::{Stopper, StopperHalt};
+use crate::gate::stopper::Stopper;
 use crate::host::hold::{Hold, Stage, Standstill};
-use crate::journal::{Entry, JournalError, Phase};
+use crate::journal::{Entry, JournalError, JournalHalt, Phase};
 use crate::log::quorum::{Offered, Quorum};
 use crate::log::trust::{DecisionStatus, View};
 
@@ -75,13 +75,10 @@ impl Pace {
 pub enum WorkHalt {
     /// Keeping the member stopped.
     #[error(transparent)]
-    Stopper(#[from] StopperHalt),
-    /// Executing.
+    Stopper(#[from] JournalHalt),
+    /// Executing or undoing.
     #[error(transparent)]
     Executor(#[from] Halt),
-    /// Undoing.
-    #[error(transparent)]
-    Undo(#[from] UndoHalt),
 }
 
 /// The one task that touches the member.
@@ -290,7 +287,7 @@ pub async fn report(
     reporter: Reporter,
     mut wake: mpsc::Receiver<()>,
     stop: CancellationToken,
-) -> Result<(), ReporterHalt> {
+) -> Result<(), Halt> {
     let mut pause = RESEND_MIN;
     loop {
         let round = tokio::select! {

@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::judge::Who;
-use super::keeper::GatekeeperHalt;
 use super::wire::Answer;
 use crate::host::clock::Clock;
 use crate::host::held;
 use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, readmission};
-use crate::journal::JournalHandle;
+use crate::journal::{JournalHalt, JournalHandle};
 use crate::log::trust::View;
 
 /// The state that an agent needs to serve holds.
@@ -58,7 +57,7 @@ pub(super) struct HoldRequests<'a> {
 
 impl HoldRequests<'_> {
     /// Holds the member: in the journal, then for the gates, before anything is stopped.
-    pub(super) async fn hold(&self, reason: &str) -> Result<Answer, GatekeeperHalt> {
+    pub(super) async fn hold(&self, reason: &str) -> Result<Answer, JournalHalt> {
         let Some(holding) = self.holding.filter(|holding| holding.can_hold) else {
             return Ok(self.cannot());
         };
@@ -105,7 +104,7 @@ impl HoldRequests<'_> {
     }
 
     /// Begins the release, unless the log buries the member.
-    pub(super) async fn release(&self) -> Result<Answer, GatekeeperHalt> {
+    pub(super) async fn release(&self) -> Result<Answer, JournalHalt> {
         if self.holding.is_none() {
             return Ok(self.cannot());
         }
@@ -130,7 +129,7 @@ impl HoldRequests<'_> {
     }
 
     /// Returns the hold's progress.
-    pub(super) async fn standing(&self) -> Result<Answer, GatekeeperHalt> {
+    pub(super) async fn standing(&self) -> Result<Answer, JournalHalt> {
         let Some(holding) = self.holding else { return Ok(self.cannot()) };
         let Some(hold) = self.journal.with(|journal| journal.held().cloned()).await? else {
             return Ok(Answer::Hold { progress: Progress::Free, hold: None });

@@ -36,24 +36,13 @@ use crate::host::Boot;
 use crate::host::arming::NOT_ARMED;
 use crate::host::clock::Clock;
 use crate::host::identity::HostIdentity;
-use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
+use crate::journal::{JournalError, JournalHalt, JournalHandle};
 use crate::log::trust::View;
 
 /// The limit of concurrent gate connections. A member needs one; the rest allow for commands run by hand.
 const GATES_MAX: usize = 16;
 /// How long to wait after the system refused a connection.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// The agent must stop.
-#[derive(Debug, Error)]
-pub enum GatekeeperHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalFault),
-    /// The journal is closed.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
-}
 
 /// The state that a gatekeeper shares with the rest of its agent.
 #[derive(Debug, Clone)]
@@ -158,9 +147,9 @@ impl Gatekeeper {
     }
 
     /// Serves until `stop`.
-    pub async fn run(mut self, stop: CancellationToken) -> Result<(), GatekeeperHalt> {
+    pub async fn run(mut self, stop: CancellationToken) -> Result<(), JournalHalt> {
         let (flush, mut flushes) = mpsc::channel::<Flush>(GATES_MAX);
-        let mut talks: JoinSet<Result<(), GatekeeperHalt>> = JoinSet::new();
+        let mut talks: JoinSet<Result<(), JournalHalt>> = JoinSet::new();
         let _kept = self.keep_state().await;
         loop {
             tokio::select! {
@@ -298,7 +287,7 @@ async fn converse(
     stream: UnixStream,
     place: Place,
     flush: mpsc::Sender<Flush>,
-) -> Result<(), GatekeeperHalt> {
+) -> Result<(), JournalHalt> {
     match tokio::time::timeout(CONVERSATION, talk(stream, &place, &flush)).await {
         Ok(Ok(None)) | Err(_) => Ok(()),
         Ok(Ok(Some((question, mut write)))) => {
@@ -327,7 +316,7 @@ enum Disconnect {
     Gate(#[from] io::Error),
     /// The agent must stop.
     #[error(transparent)]
-    Halt(#[from] GatekeeperHalt),
+    Halt(#[from] JournalHalt),
 }
 
 async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
@@ -394,7 +383,7 @@ async fn start(
     flush: &mpsc::Sender<Flush>,
     cluster: &str,
     member: &str,
-) -> Result<Answer, GatekeeperHalt> {
+) -> Result<Answer, JournalHalt> {
     let failed = |why: String| Ok(Answer::Failed { why });
     let who = &context.who;
     if cluster != who.cluster.as_str() || member != who.member.as_str() {
@@ -424,7 +413,7 @@ async fn start(
 }
 
 /// Gives the permission away: gone from memory first, then durable, then told.
-async fn take(context: &GatekeeperContext, token: &str) -> Result<Answer, GatekeeperHalt> {
+async fn take(context: &GatekeeperContext, token: &str) -> Result<Answer, JournalHalt> {
     let gone = |why: String| Ok(Answer::Gone { why });
     let Ok(token) = token.parse::<FencingToken>() else {
         return gone("the token cannot be read".into());

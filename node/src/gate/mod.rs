@@ -38,7 +38,7 @@ pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::disk::{Awaited, WrongData, refuses_restart};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
-pub use self::keeper::{Gatekeeper, GatekeeperContext, GatekeeperHalt};
+pub use self::keeper::{Gatekeeper, GatekeeperContext};
 pub use self::launch::{alone_launch, check_not_alone, join_only};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};

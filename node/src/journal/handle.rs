@@ -5,7 +5,7 @@ use std::thread;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Entry, Journal};
+use super::{Entry, Journal, JournalFault};
 
 type Job = Box<dyn FnOnce(&mut Journal) + Send>;
 
@@ -13,6 +13,17 @@ type Job = Box<dyn FnOnce(&mut Journal) + Send>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the journal is closed")]
 pub struct JournalClosed;
+
+/// The journal cannot be used any more, so the agent stops.
+#[derive(Debug, Error)]
+pub enum JournalHalt {
+    /// The journal failed.
+    #[error(transparent)]
+    Journal(#[from] JournalFault),
+    /// The journal is closed.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
 
 /// A handle to the journal's thread. Cheap to clone; the thread ends with the last handle.
 #[derive(Debug, Clone)]

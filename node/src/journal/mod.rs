@@ -34,7 +34,7 @@ use self::fence::is_stale;
 pub use self::file::JournalFault;
 use self::file::{File, Row};
 pub(crate) use self::handle::WeakJournal;
-pub use self::handle::{JournalClosed, JournalHandle};
+pub use self::handle::{JournalClosed, JournalHalt, JournalHandle};
 pub use self::permit::Consumed;
 use self::state::State;
 pub use self::state::{Accused, ArmedUndo, Owner, Pinned, Tombstone, Used};

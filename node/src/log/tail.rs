@@ -17,7 +17,6 @@ use quorate_attest::merkle::{Hash, MAX_PROOF};
 use quorate_proto::client::{CallError, Client, LogWatch};
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::watch_log_response::Event;
-use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -26,7 +25,7 @@ use super::backlog::{SHORT, Turns};
 use super::trust::{Advance, Doubted, Growth, Trust, TrustRefused, View};
 use crate::host::clock::{Clock, Steps};
 use crate::journal::{
-    Accused, Journal, JournalClosed, JournalFault, JournalHandle, Pinned, Tombstone,
+    Accused, Journal, JournalFault, JournalHalt, JournalHandle, Pinned, Tombstone,
 };
 
 /// How long a tail waits before it begins again.
@@ -61,17 +60,6 @@ struct UpdateResult {
     size: Result<u64, TrustRefused>,
     /// A head whose log a coordinator has yet to show.
     doubted: Option<Doubted>,
-}
-
-/// The verified state cannot be saved, so the agent stops.
-#[derive(Debug, Error)]
-pub enum TrustHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalFault),
-    /// The journal is closed.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
 }
 
 /// The channel through which tails deliver log updates.
@@ -126,7 +114,7 @@ impl TrustKeeper {
     }
 
     /// Verifies updates until every inbox is dropped.
-    pub async fn run(mut self) -> Result<(), TrustHalt> {
+    pub async fn run(mut self) -> Result<(), JournalHalt> {
         let mut tick = tokio::time::interval(LOOK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut steps = Steps::default();
@@ -166,7 +154,7 @@ impl TrustKeeper {
     async fn show(
         &mut self,
         judged: Result<Advance, TrustRefused>,
-    ) -> Result<Result<(), TrustRefused>, TrustHalt> {
+    ) -> Result<Result<(), TrustRefused>, JournalHalt> {
         let shown = match judged {
             Ok(advance) => {
                 self.take(advance).await?;
@@ -200,7 +188,7 @@ impl TrustKeeper {
 
     /// Writes down that a doubt came, or that it went. Last of all writes: a crash before it leaves a
     /// doubt that is accounted for once more, never one that is forgotten.
-    async fn keep_doubt(&mut self) -> Result<(), TrustHalt> {
+    async fn keep_doubt(&mut self) -> Result<(), JournalHalt> {
         let doubt = self.trust.in_doubt();
         if doubt != self.doubt.as_ref() {
             self.doubt = doubt.cloned();
@@ -211,7 +199,7 @@ impl TrustKeeper {
     }
 
     /// Durable before visible.
-    async fn take(&mut self, advance: Advance) -> Result<(), TrustHalt> {
+    async fn take(&mut self, advance: Advance) -> Result<(), JournalHalt> {
         if advance.grew == Growth::None {
             return Ok(());
         }

@@ -110,7 +110,7 @@ impl HttpAddress {
         }
     }
 
-    /// Sends one request and reads the answer up to the limit. Also returns whether it is complete.
+    /// Sends a `GET` and reads the answer up to the limit. Also returns whether it is complete.
     pub(crate) fn get_prefix(&self) -> BoxFuture<'_, Result<(HttpAnswer, bool), Failure>> {
         self.exchange(ANSWER_MIB_MAX, "GET", &[], b"")
     }

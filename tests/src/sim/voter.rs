@@ -14,8 +14,9 @@ use quorate_node::execute::work::Worker;
 use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;
 use quorate_node::probe::detect::Settings;
-use quorate_node::voter::monitor::{Monitor, MonitorHalt, Seen};
+use quorate_node::voter::monitor::{Monitor,  Seen};
 use quorate_node::voter::vote::Guard;
+use quorate_node::journal::JournalHalt;
 use quorate_proto::pb::v1 as pb;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -71,7 +72,7 @@ fn plain_monitor(party: &Party, worker: &Worker) -> Monitor {
 }
 
 /// Runs the product's monitor on simulated probes, until the run is over.
-pub async fn run(party: Party, monitor: Monitor) -> Result<(), MonitorHalt> {
+pub async fn run(party: Party, monitor: Monitor) -> Result<(), JournalHalt> {
     let (seen, readings) = mpsc::channel(MEMBERS.len());
     let (clock, interval) = (monitor.clock.clone(), monitor.interval);
     let probing = async {

@@ -27,8 +27,8 @@ use thiserror::Error;
 use tokio::sync::{Notify, watch};
 
 pub(crate) use self::make::record_of;
+pub use self::uploader::Uploader;
 pub(crate) use self::uploader::carry;
-pub use self::uploader::{Uploader, UploaderHalt};
 use crate::host::{durable, reserve};
 use crate::signal::Timeline;
 

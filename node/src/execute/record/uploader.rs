@@ -16,7 +16,6 @@ use quorate_attest::id::{Digest, KeyName};
 use quorate_platform::file;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record};
-use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 use super::{Records, sent};
@@ -44,14 +43,6 @@ pub struct Uploader {
     said: BTreeSet<(PathBuf, u64)>,
 }
 
-/// The reason why the uploader stopped.
-#[derive(Debug, Error)]
-pub enum UploaderHalt {
-    /// The journal is closed.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
-}
-
 /// A record on the disk that may be pending.
 struct PendingRecord {
     path: PathBuf,
@@ -74,7 +65,7 @@ impl Uploader {
     }
 
     /// Offers each pending record once to each coordinator that lacks it.
-    pub async fn send_pending(&mut self) -> Result<Round, UploaderHalt> {
+    pub async fn send_pending(&mut self) -> Result<Round, JournalClosed> {
         let folder = Arc::clone(&self.records.folder);
         let listed = quorate_platform::blocking::on_a_thread(move || pending(&folder)).await;
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
@@ -117,7 +108,7 @@ impl Uploader {
     }
 
     /// Returns whether a durable report names the record. A crash can leave one that none names.
-    async fn is_named(&self, pending: &PendingRecord) -> Result<bool, UploaderHalt> {
+    async fn is_named(&self, pending: &PendingRecord) -> Result<bool, JournalClosed> {
         let (cluster, token) = (pending.record.cluster.clone(), pending.record.token);
         let entry = self.journal.with(move |journal| journal.entry(&cluster, token).cloned());
         Ok(match entry.await? {
@@ -189,7 +180,7 @@ impl Uploader {
 pub(crate) async fn carry(
     mut uploader: Uploader,
     stop: CancellationToken,
-) -> Result<(), UploaderHalt> {
+) -> Result<(), JournalClosed> {
     let named = Arc::clone(&uploader.records.named);
     let mut pause = AGAIN_MIN;
     loop {

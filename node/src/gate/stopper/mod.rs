@@ -17,19 +17,8 @@ pub use crate::action::Halted;
 use crate::host::held::{self, HeldFile};
 use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, enough, readmission};
 use crate::host::stopped;
-use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
+use crate::journal::{Journal, JournalFault, JournalHalt, JournalHandle};
 use crate::log::trust::View;
-
-/// The reason why the stopper stopped.
-#[derive(Debug, thiserror::Error)]
-pub enum StopperHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalFault),
-    /// The journal is closed.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
-}
 
 /// Stops this agent's member and publishes its state.
 pub struct Stopper {
@@ -52,7 +41,7 @@ pub struct Stopper {
 impl Stopper {
     /// Checks once, and returns whether a hold keeps this agent from starting actions. Unless it
     /// `stops_for_log`, only a hold stops the member, and no other stop is reported.
-    pub async fn check(&self, view: &View, stops_for_log: bool) -> Result<bool, StopperHalt> {
+    pub async fn check(&self, view: &View, stops_for_log: bool) -> Result<bool, JournalHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
         // The log was restored from before the member's death or return, so it says nothing about it now.
         let is_spared = |topic| {
@@ -104,7 +93,7 @@ impl Stopper {
 
     /// The hold of the journal, which the file repeats. A file without one in the journal is of a
     /// journal that was lost or restored: the member stays held.
-    async fn adopted(&self) -> Result<Option<Hold>, StopperHalt> {
+    async fn adopted(&self) -> Result<Option<Hold>, JournalHalt> {
         let hold = self.journal.with(|journal| journal.held().cloned()).await?;
         let file = held::read(&self.data_dir).unwrap_or(HeldFile::Unreadable);
         match (hold, file) {
@@ -147,7 +136,7 @@ impl Stopper {
         hold: &Hold,
         since: LogTime,
         view: &View,
-    ) -> Result<bool, StopperHalt> {
+    ) -> Result<bool, JournalHalt> {
         let (Some(history), Some(head)) = (view.history(), view.head()) else { return Ok(false) };
         let charter = history.charter();
         let said = Standstill::Releasing(since);
@@ -162,7 +151,7 @@ impl Stopper {
     }
 
     /// Advances this hold, unless a newer one has replaced it in the journal.
-    async fn stage(&self, hold: &Hold, stage: Stage) -> Result<(), StopperHalt> {
+    async fn stage(&self, hold: &Hold, stage: Stage) -> Result<(), JournalHalt> {
         let (known, next) = (hold.clone(), Hold { stage, ..hold.clone() });
         let write = move |journal: &mut Journal| {
             if journal.held() == Some(&known) { journal.hold(Some(&next)) } else { Ok(()) }
@@ -171,7 +160,7 @@ impl Stopper {
     }
 
     /// Begins the release of a readmitted member. It stays held until the coordinators have the release.
-    async fn withdraw(&self, hold: &Hold, view: &View) -> Result<bool, StopperHalt> {
+    async fn withdraw(&self, hold: &Hold, view: &View) -> Result<bool, JournalHalt> {
         if let Some(head) = view.head() {
             let since = head.as_of().to_log_time();
             self.stage(hold, Stage::Releasing(since)).await?;
@@ -183,7 +172,7 @@ impl Stopper {
     /// Ends this hold, unless a newer one has replaced it; the journal's thread does this as one step. The file is
     /// removed first: the journal alone still holds the member, but a file alone would look like a hold whose journal
     /// was lost.
-    async fn end(&self, hold: &Hold) -> Result<bool, StopperHalt> {
+    async fn end(&self, hold: &Hold) -> Result<bool, JournalHalt> {
         let (ended, data_dir) = (hold.clone(), self.data_dir.clone());
         let end = move |journal: &mut Journal| {
             if journal.held() != Some(&ended) {

@@ -12,11 +12,10 @@ use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
 use super::lag::LagCheck;
-use super::{
-    AdapterVerdict, CallResult, CallState, Monitor, MonitorHalt, MonitorState, VoteProgress, beside,
-};
+use super::{AdapterVerdict, CallResult, CallState, Monitor, MonitorState, VoteProgress, beside};
 use crate::action::Action;
 use crate::adapters::OFFENCES_FILE;
+use crate::journal::JournalHalt;
 use crate::log::quorum::{Asked, Stage};
 use crate::voter::vote::{Abstains, Ballot, BanCase, Ground, GuardError, OffenceFile, VoteContext};
 
@@ -44,7 +43,7 @@ impl Monitor {
         &self,
         state: &mut MonitorState,
         tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), MonitorHalt> {
+    ) -> Result<(), JournalHalt> {
         // A first start needs every agent's approval, also once it has enough others.
         let is_first_start = |proposal: &Proposal| {
             let view = self.view.borrow().clone();
@@ -105,7 +104,7 @@ impl Monitor {
         &self,
         state: &MonitorState,
         proposal: &Proposal,
-    ) -> Result<Evidence, MonitorHalt> {
+    ) -> Result<Evidence, JournalHalt> {
         let view = self.view.borrow().clone();
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
             return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));

@@ -44,7 +44,7 @@ use crate::adapters::Adapters;
 use crate::config::Automation;
 use crate::host::clock::{Clock, Step, Steps};
 use crate::host::hold::{Standstill, StopDelivery};
-use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
+use crate::journal::{Journal, JournalHalt, JournalHandle};
 use crate::log::quorum::{Asked, OpenProposal, Quorum, Sightings, Taken};
 use crate::log::trust::View;
 use crate::playbook::Registry;
@@ -90,17 +90,6 @@ pub struct Seen {
     pub member: MemberId,
     pub reading: Reading,
     pub at: LogTime,
-}
-
-/// The monitor must stop: the journal failed.
-#[derive(Debug, thiserror::Error)]
-pub enum MonitorHalt {
-    /// The journal failed.
-    #[error(transparent)]
-    Journal(#[from] JournalFault),
-    /// The journal is closed.
-    #[error(transparent)]
-    Closed(#[from] JournalClosed),
 }
 
 /// The result of a background call.
@@ -212,7 +201,7 @@ impl Monitor {
         mut self,
         mut readings: mpsc::Receiver<Seen>,
         stop: CancellationToken,
-    ) -> Result<(), MonitorHalt> {
+    ) -> Result<(), JournalHalt> {
         let (tell, mut news) = mpsc::channel(64);
         let mut state = MonitorState {
             origin: None,
@@ -322,7 +311,7 @@ impl Monitor {
         state: &mut MonitorState,
         news: CallResult,
         tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), MonitorHalt> {
+    ) -> Result<(), JournalHalt> {
         match news {
             CallResult::Facts(Ok(Sightings { facts, unstarted, spared, reporters })) => {
                 state.spared = self.said_by_own_agent(spared);
@@ -420,7 +409,7 @@ impl Monitor {
         &self,
         state: &mut MonitorState,
         tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), MonitorHalt> {
+    ) -> Result<(), JournalHalt> {
         let now = self.clock.now();
         let own = *self.standstill.borrow();
         // Fresh facts are also needed for the other agents' agreement on a suspicion, and for an open incident's

@@ -11,10 +11,10 @@ use quorate_attest::number::{FencingToken, LeafIndex};
 use quorate_node::action::{Carried, Permits};
 use quorate_node::config::Config;
 use quorate_node::gate::{
-    Allowed, Gate, Gatekeeper, GatekeeperContext, GatekeeperHalt, Means, Refusal, Who,
+    Allowed, Gate, Gatekeeper, GatekeeperContext,  Means, Refusal, Who,
 };
 use quorate_node::host::clock::Clock;
-use quorate_node::journal::{Entry, Journal, JournalHandle, Owner};
+use quorate_node::journal::{Entry, Journal, JournalHandle, Owner, JournalHalt};
 use quorate_node::log::trust::View;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -33,7 +33,7 @@ pub(crate) struct TestGate {
     pub(crate) view: watch::Sender<View>,
     pub(crate) now: LogTime,
     stop: CancellationToken,
-    running: Option<JoinHandle<Result<(), GatekeeperHalt>>>,
+    running: Option<JoinHandle<Result<(), JournalHalt>>>,
 }
 
 pub(crate) fn who(member: &str) -> Who {
