@@ -81,14 +81,8 @@ pub(crate) enum PermitState {
 }
 
 /// The one permission of an agent. Cheap to clone: executor, adapters and gatekeeper share it.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Permits(Arc<watch::Sender<State>>);
-
-impl Default for Permits {
-    fn default() -> Self {
-        Self(Arc::new(watch::Sender::new(State::Idle)))
-    }
-}
 
 impl Permits {
     /// Allows adapters to offer one permission under this decision, while the guard lives.

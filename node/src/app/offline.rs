@@ -91,8 +91,8 @@ impl OfflineTasks {
         running.until_stopped("permits", log_permits(permits, client));
         let Some(server) = server else { return };
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
-        let giver = giver.among(peers).identified(identity, key_file);
-        let giver = giver.reading_from(shared.adapters.agent().clone());
+        let giver = giver.identified(identity, key_file);
+        let giver = giver.passing_on(peers, shared.adapters.agent().clone());
         running.until_stopped("statements", server.run(giver.on_host(place), wait, telemetry));
     }
 }

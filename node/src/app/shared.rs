@@ -2,12 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId, Nonce};
 use quorate_attest::key::NoteSigner;
-use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
 use quorate_platform::tls::TlsMaterial;
 use tokio::sync::watch;
@@ -20,7 +18,7 @@ use crate::config::Config;
 use crate::execute::record::Records;
 use crate::execute::{Deadlines, Executor};
 use crate::gate::{GateState, NotKnown};
-use crate::host::clock::Clock;
+use crate::host::clock::{Clock, span};
 use crate::host::hold::{Standstill, StopDelivery};
 use crate::journal::{Journal, JournalHandle};
 use crate::log::link::Link;
@@ -154,8 +152,4 @@ pub(super) fn kept_trust(
         trust = trust.doubting(heads.clone(), clock.now());
     }
     Ok(trust)
-}
-
-fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

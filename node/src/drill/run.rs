@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::{Reports, rehearse_restore};
 use crate::adapters::Adapters;
 use crate::config::DrillConfig;
+use crate::host::clock::span;
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Progress};
 use crate::signal::Surroundings;
@@ -233,8 +234,4 @@ impl DrillRunner {
 
 fn sentence(text: &str) -> Option<Sentence> {
     printable(text, Sentence::BYTES_MAX).trim().parse().ok()
-}
-
-fn span(duration: Duration) -> Span {
-    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }

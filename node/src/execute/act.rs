@@ -266,7 +266,7 @@ impl Executor {
             Answer::Applied | Answer::AlreadyApplied | Answer::Failed | Answer::Unknown => {
                 self.quorum.explain(order.token().number, "verifying the effect");
                 let has_failed = execution.answer == Answer::Failed;
-                let verdict = self.measure_after(order, prepared, has_failed).await;
+                let verdict = self.measure(order, prepared, has_failed).await;
                 (execution, Some(verdict))
             }
         }
@@ -318,16 +318,8 @@ impl Executor {
     }
 
     /// Verifies the effect against the witness taken before.
+    /// `has_failed` says that this process saw the execution end in failure.
     pub(super) async fn measure(
-        &self,
-        order: &VerifiedDecision,
-        prepared: &Prepared,
-    ) -> MeasuredEffect {
-        self.measure_after(order, prepared, false).await
-    }
-
-    /// Like [`Self::measure`]. `has_failed` says that this process saw the execution end in failure.
-    async fn measure_after(
         &self,
         order: &VerifiedDecision,
         prepared: &Prepared,

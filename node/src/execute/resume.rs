@@ -73,7 +73,7 @@ impl Executor {
         if mutant::is("retry-on-unknown") {
             drop(self.act(order, prepared, CancellationToken::new()).await);
         }
-        let verdict = self.measure(order, prepared).await;
+        let verdict = self.measure(order, prepared, false).await;
         let found = self.found(order, prepared, &verdict);
         let outcome = Outcome::measured(&found, &prepared.witness, Some(&verdict), entry.started);
         tracing::warn!(%token, effect = %outcome.effect, difference = verdict.difference, "probed");
@@ -259,7 +259,7 @@ impl Executor {
             && let Ok(prepared) = Box::pin(self.prepare(order)).await
             && prepared.why_not().is_none()
         {
-            let verdict = Box::pin(self.measure(order, &prepared)).await;
+            let verdict = Box::pin(self.measure(order, &prepared, false)).await;
             if verdict.effect == Effect::Effective {
                 let found = Execution::new(Answer::AlreadyApplied, "the ban was not applied here");
                 let outcome = Outcome::measured(&found, &prepared.witness, Some(&verdict), None);

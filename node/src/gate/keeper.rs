@@ -35,6 +35,7 @@ use crate::adapters::Adapters;
 use crate::host::Boot;
 use crate::host::arming::NOT_ARMED;
 use crate::host::clock::Clock;
+use crate::host::durable::ignore_missing;
 use crate::host::identity::HostIdentity;
 use crate::journal::{JournalError, JournalHalt, JournalHandle};
 use crate::log::trust::View;
@@ -92,11 +93,7 @@ impl Gatekeeper {
         view: watch::Receiver<View>,
     ) -> io::Result<Self> {
         let path = socket_path(&data_dir);
-        match std::fs::remove_file(&path) {
-            Ok(()) => {}
-            Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
-            Err(failure) => return Err(failure),
-        }
+        ignore_missing(std::fs::remove_file(&path))?;
         let directory = std::fs::File::open(&data_dir)?;
         let listener = UnixListener::bind(short_path(&directory))?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;

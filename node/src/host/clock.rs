@@ -97,6 +97,11 @@ impl Steps {
     }
 }
 
+/// Returns `duration` as a span of whole milliseconds, or the longest span.
+pub(crate) fn span(duration: Duration) -> Span {
+    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};

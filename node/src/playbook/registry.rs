@@ -240,16 +240,9 @@ impl Playbook {
 }
 
 const fn shows(condition: &Condition, reading: Reading) -> bool {
-    match (condition, reading) {
+    matches!(
+        (condition, reading),
         (Condition::Down, Reading::Down | Reading::Unreachable)
-        | (Condition::Unreachable, Reading::Unreachable) => true,
-        (
-            Condition::Down
-            | Condition::Unreachable
-            | Condition::Absent
-            | Condition::Present
-            | Condition::Compares { .. },
-            Reading::Up | Reading::Down | Reading::Unreachable,
-        ) => false,
-    }
+            | (Condition::Unreachable, Reading::Unreachable)
+    )
 }

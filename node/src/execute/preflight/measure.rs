@@ -8,7 +8,6 @@ use quorate_attest::declaration::{Declaration, Readmission};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
-use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{
     ACCEPTED_EXTENT_CHECK, CHECKS_MAX, Check, CheckResult, EXTENT_CHECK, FALLEN_CHECK,
     MemberPosition, Preflight, Purpose, REQUEST_CHECK,
@@ -31,6 +30,7 @@ use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
 use crate::gate::grounds::Statements;
 use crate::host::arming::NOT_ARMED;
+use crate::host::clock::span;
 use crate::reading::{Discard, Forecast, Readings};
 use crate::systems;
 
@@ -107,9 +107,7 @@ impl Measurer {
         }
         preflight.free_bytes = measured.free_bytes;
         preflight.needed_bytes = measured.needed_bytes;
-        preflight.estimate = measured.estimate.map(|estimate| {
-            Span::from_millis(u64::try_from(estimate.as_millis()).unwrap_or(u64::MAX))
-        });
+        preflight.estimate = measured.estimate.map(span);
         preflight.warning = measured.warnings;
         if preflight.loss.is_some()
             && Declaration::declares(proposal)

@@ -76,14 +76,9 @@ impl Giver {
         Ok(Arc::new(signer))
     }
 
-    /// Names the other agents, whose addresses it passes on with its testimony.
-    pub(crate) fn among(self, peers: Option<Arc<TlsPeers>>) -> Self {
-        Self { peers, ..self }
-    }
-
-    /// Names the source of the reading that it passes on with its testimony.
-    pub(crate) fn reading_from(self, agent: AgentState) -> Self {
-        Self { agent: Some(agent), ..self }
+    /// Names what it passes on with its testimony: the other agents' addresses, and its own reading.
+    pub(crate) fn passing_on(self, peers: Option<Arc<TlsPeers>>, agent: AgentState) -> Self {
+        Self { peers, agent: Some(agent), ..self }
     }
 
     /// Returns this agent's testimony.

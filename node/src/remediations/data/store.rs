@@ -19,6 +19,7 @@ use super::archive::CHUNK_BYTES;
 use super::error::{disk, on_a_thread};
 use super::s3::Bucket;
 use super::volume::MARKER;
+use crate::host::durable::ignore_missing;
 
 /// The ending of an object that is still being written to a folder.
 pub(super) const PARTIAL: &str = ".partial";
@@ -127,10 +128,7 @@ impl Store {
             Self::S3(bucket) => return bucket.delete(name).await,
             Self::Folder(folder) => folder.join(name),
         };
-        match tokio::fs::remove_file(&path).await {
-            Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(disk("delete", &path)),
-        }
+        ignore_missing(tokio::fs::remove_file(&path).await).map_err(disk("delete", &path))
     }
 }
 

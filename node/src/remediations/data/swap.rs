@@ -24,6 +24,7 @@ use quorate_platform::file::{self, sync_directory};
 
 use crate::action::{Measure, Precondition, Preflight, Witness};
 use crate::host::disk_identity::{self, REPLACING};
+use crate::host::durable::ignore_missing;
 use crate::host::other_data::{IN_BACKUP, OtherData};
 use crate::member::copies::CallerInterest;
 use crate::member::forensic;
@@ -317,10 +318,7 @@ impl Swap {
 
 /// Deletes a folder with its contents, if it exists.
 pub(crate) fn remove_tree(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    ignore_missing(fs::remove_dir_all(path))
 }
 
 /// Gives a tree the owner of `like`, so that a command or member with that user can open it.

@@ -15,6 +15,7 @@ use super::measure::MemberState;
 use super::survivor::quota;
 use super::{EtcdAdapter, wal};
 use crate::host::disk_identity::resolved;
+use crate::host::durable::ignore_missing;
 use crate::host::launch::Launch;
 use crate::host::program::{Output, Program, Stdout};
 use crate::member::copies::Copies;
@@ -231,11 +232,9 @@ impl EtcdAdapter {
         let program = self.restorer(&service.launch().await?).await?;
         let own = alone.voters().next().ok_or("it lists no voter")?;
         let staged = self.copies.data_dir.join(format!("{STAGING}bump"));
-        let remove = || match fs::remove_dir_all(&staged) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(format!("cannot remove {}: {error}", staged.display()))
-            }
-            Ok(()) | Err(_) => Ok(()),
+        let remove = || {
+            ignore_missing(fs::remove_dir_all(&staged))
+                .map_err(|error| format!("cannot remove {}: {error}", staged.display()))
         };
         remove()?;
         let cluster: Vec<String> =

@@ -62,6 +62,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, MeasuredEffect, Observation, Order,
     Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared,
 };
+use crate::host::durable::ignore_missing;
 use crate::host::program::Program;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
@@ -269,10 +270,7 @@ impl NeoAdapter {
 fn move_away(store: &std::path::Path) -> std::io::Result<()> {
     let mut name = store.as_os_str().to_owned();
     name.push(".quorate-moved");
-    match std::fs::rename(store, PathBuf::from(name)) {
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        moved => moved,
-    }
+    ignore_missing(std::fs::rename(store, PathBuf::from(name)))
 }
 
 #[async_trait]

@@ -1,8 +1,8 @@
 //! The steps of a failover for a rehearsal: the copy starts as a standby, is pointed at another member,
 //! and is promoted.
 
+use std::fs;
 use std::time::Duration;
-use std::{fs, io};
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
@@ -16,6 +16,7 @@ use super::rejoin::write_standby;
 use super::{ASK, Postgres, disk};
 use crate::action::role::{AloneSteps, Footprint};
 use crate::action::{MemberReader as _, Order};
+use crate::host::durable::ignore_missing;
 use crate::member::wait::Wait;
 use crate::remediations::failover::replication::Replication as _;
 
@@ -38,11 +39,8 @@ impl AloneSteps for Postgres {
         let is_primary = reading.role == Some(Role::Writer);
         disk::at(&self.data_dir, move |data_dir| {
             // The real server's process id may be in use in the sandbox.
-            match fs::remove_file(data_dir.join("postmaster.pid")) {
-                Err(why) if why.kind() != io::ErrorKind::NotFound => Err(why),
-                Ok(()) | Err(_) if is_primary => write_standby(data_dir, "", None),
-                Ok(()) | Err(_) => Ok(()),
-            }
+            ignore_missing(fs::remove_file(data_dir.join("postmaster.pid")))?;
+            if is_primary { write_standby(data_dir, "", None) } else { Ok(()) }
         })
         .await?;
         Ok(reading.position)

@@ -15,6 +15,7 @@ use super::disk::{self, STANDBY_SIGNAL, at};
 use super::host_files::HostFiles;
 use super::{ASK, Postgres, wal};
 use crate::action::Order;
+use crate::host::durable::ignore_missing;
 use crate::host::program::Program;
 use crate::remediations::failover::replication::Replication as _;
 
@@ -85,11 +86,8 @@ impl Postgres {
         let control = self.data_dir.join("global/pg_control");
         let control = at(&control, |path| file::read(path, file::TEXT_BYTES_MAX)).await?;
         // Single-user mode refuses a standby. The closed gate keeps it from starting as a primary.
-        at(&self.data_dir.join(STANDBY_SIGNAL), |path| match fs::remove_file(path) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed,
-        })
-        .await?;
+        at(&self.data_dir.join(STANDBY_SIGNAL), |path| ignore_missing(fs::remove_file(path)))
+            .await?;
         if SHUT_DOWN.contains(&wal::number::<4>(&control, STATE_OFFSET)) {
             return Ok(());
         }

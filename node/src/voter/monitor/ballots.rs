@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
 use super::lag::LagCheck;
-use super::{AdapterVerdict, CallResult, CallState, Monitor, MonitorState, VoteProgress, beside};
+use super::{CallResult, CallState, Monitor, MonitorState, VoteProgress, beside};
 use crate::action::Action;
 use crate::adapters::OFFENCES_FILE;
 use crate::journal::JournalHalt;
@@ -227,7 +227,7 @@ impl Monitor {
         &self,
         state: &mut MonitorState,
         id: ProposalId,
-        verdict: AdapterVerdict,
+        verdict: Result<(), String>,
         tell: &mpsc::Sender<CallResult>,
     ) {
         state.judging = CallState::No;
@@ -239,8 +239,8 @@ impl Monitor {
             return;
         }
         match verdict {
-            AdapterVerdict::Holds => self.cast(state, &proposal, tell),
-            AdapterVerdict::Fails(why) => state.abstentions.note(id, why, self.clock.now()),
+            Ok(()) => self.cast(state, &proposal, tell),
+            Err(why) => state.abstentions.note(id, why, self.clock.now()),
         }
     }
 
@@ -291,7 +291,7 @@ fn judge_beside(
 ) {
     let (check, tell) = (Box::pin(check), tell.clone());
     beside(async move {
-        let verdict = check.await.map_or_else(AdapterVerdict::Fails, |()| AdapterVerdict::Holds);
+        let verdict = check.await;
         let _stopped = tell.send(CallResult::Judged { proposal, verdict }).await;
     });
 }

@@ -12,17 +12,13 @@ use crate::voter::vote::{Abstention, Guard};
 pub(super) const INTERVAL: Duration = Duration::from_secs(15);
 
 /// The result of the last check or vote.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct GuardHealth {
     failure: Option<String>,
     checking: CallState,
 }
 
 impl GuardHealth {
-    pub(super) const fn new() -> Self {
-        Self { failure: None, checking: CallState::No }
-    }
-
     /// Starts a check. If the previous one has not returned, the disk or the lock hangs.
     pub(super) fn check(&mut self, guard: &Guard, tell: &mpsc::Sender<CallResult>) {
         if self.checking == CallState::Yes {

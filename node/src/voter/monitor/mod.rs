@@ -103,7 +103,8 @@ enum CallResult {
     /// An adapter's evaluation of a proposal.
     Judged {
         proposal: ProposalId,
-        verdict: AdapterVerdict,
+        /// Why its plan or a precondition does not hold, or cannot be checked.
+        verdict: Result<(), String>,
     },
     Voted {
         proposal: ProposalId,
@@ -127,15 +128,6 @@ enum CallResult {
 
 /// The subject of a proposal: a target and, in a playbook, the step and attempt.
 type Question = (Word, Option<(u32, u32)>);
-
-/// An adapter's evaluation of a proposal.
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum AdapterVerdict {
-    /// Its plan and all its preconditions hold.
-    Holds,
-    /// They do not, or it cannot tell, for this reason.
-    Fails(String),
-}
 
 /// Whether a vote is settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -189,8 +181,9 @@ struct MonitorState {
 }
 
 /// Whether a call is under way; one of each kind at a time.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum CallState {
+    #[default]
     No,
     Yes,
 }
@@ -215,7 +208,7 @@ impl Monitor {
             judged: BTreeSet::new(),
             judging: CallState::No,
             abstentions: abstain::Abstentions::default(),
-            guard: GuardHealth::new(),
+            guard: GuardHealth::default(),
             missing: None,
             cluster_started: None,
             start_asked: None,

@@ -10,7 +10,7 @@ use quorate_attest::remediation::Kind;
 use quorate_proto::shell;
 use tokio::sync::mpsc;
 
-use super::{AdapterVerdict, CallResult, Monitor, MonitorState, beside};
+use super::{CallResult, Monitor, MonitorState, beside};
 use crate::probe::detect::MemberView;
 use crate::reading::is_needed;
 
@@ -49,16 +49,16 @@ impl Monitor {
         let (readings, tell) = (self.readings(), tell.clone());
         beside(async move {
             let verdict = match readings.chain_around(&target).await.map(|it| it.may_sign()) {
-                Some(false) => AdapterVerdict::Holds,
+                Some(false) => Ok(()),
                 Some(true) => {
                     let restart = shell::quorate("restart").argument(&target);
                     let restart = restart.option("--reason", "unreadable");
-                    AdapterVerdict::Fails(format!(
+                    Err(format!(
                         "{target} may still sign, and the chain needs it and has not stalled; bring \
                          back the others, or risk a stall with `{restart}`"
                     ))
                 }
-                None => AdapterVerdict::Fails(format!(
+                None => Err(format!(
                     "the chain needs {target}, and no coordinator lists whether it is stopped"
                 )),
             };
