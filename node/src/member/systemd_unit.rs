@@ -201,10 +201,17 @@ impl MemberUnit {
 
     /// Reads `ExecStart=` with the unit's environment. Unreadable environment files are skipped.
     pub(crate) async fn command(&self) -> Result<Launch, String> {
-        let commands: Vec<Exec> = self.read(SERVICE, "ExecStart").await?;
-        let mut lines: Vec<String> = self.read(SERVICE, "Environment").await?;
-        let files: Vec<(String, bool)> = self.read(SERVICE, "EnvironmentFiles").await?;
-        let directory: String = self.read(SERVICE, "WorkingDirectory").await?;
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            let commands: Vec<Exec> = property(&bus, &path, SERVICE, "ExecStart").await?;
+            let lines: Vec<String> = property(&bus, &path, SERVICE, "Environment").await?;
+            let files: Vec<(String, bool)> =
+                property(&bus, &path, SERVICE, "EnvironmentFiles").await?;
+            let directory: String = property(&bus, &path, SERVICE, "WorkingDirectory").await?;
+            Ok((commands, lines, files, directory))
+        };
+        let (commands, mut lines, files, directory) = self.ask("read", read).await?;
         for (path, _) in files {
             let read = move || file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default();
             let text = quorate_platform::blocking::on_a_thread(read).await.unwrap_or_default();
@@ -227,12 +234,17 @@ impl MemberUnit {
 
     /// Returns whether `ExecCondition=` or `ExecStartPre=` runs the gate and obeys its refusal.
     pub(crate) async fn has_gate_condition(&self) -> Result<bool, String> {
-        let mut commands: Vec<Exec> = self.read(SERVICE, "ExecCondition").await?;
-        commands.extend(self.read::<Vec<Exec>>(SERVICE, "ExecStartPre").await?);
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            let mut commands: Vec<Exec> = property(&bus, &path, SERVICE, "ExecCondition").await?;
+            commands.extend(property::<Vec<Exec>>(&bus, &path, SERVICE, "ExecStartPre").await?);
+            Ok(commands)
+        };
         let is_gate = |(_, words, ignores_failure, ..): &Exec| {
             !ignores_failure && words.iter().any(|word| word == "gate")
         };
-        Ok(commands.iter().any(is_gate))
+        Ok(self.ask("read", read).await?.iter().any(is_gate))
     }
 
     async fn ask<T>(

@@ -174,7 +174,7 @@ impl Check {
 }
 
 impl SourceText<'_> {
-    fn invalid<T>(&self, key: &str, text: &Text, why: &str) -> ReadResult<T> {
+    pub(super) fn invalid<T>(&self, key: &str, text: &Text, why: &str) -> ReadResult<T> {
         Err(self.refuse(key, text.span(), Why::Unreadable(why.to_owned())))
     }
 

@@ -282,16 +282,12 @@ impl SourceText<'_> {
         let first = self.time("severity.first-response", &severity.first_response, SHORTEST)?;
         let rise = |rise: &schema::Rise| -> ReadResult<Rise> {
             if rise.after.is_none() && rise.when.is_none() {
-                let why = Why::Unreadable("it says neither after how long nor when".to_owned());
-                return Err(self.refuse("severity.rise", rise.to.span(), why));
+                let why = "it says neither after how long nor when";
+                return self.invalid("severity.rise", &rise.to, why);
             }
             if let (Some(_), Some(when)) = (&rise.after, &rise.when) {
                 let why = "it would rise by time alone: write one for after and one for when";
-                return Err(self.refuse(
-                    "severity.rise.when",
-                    when.span(),
-                    Why::Unreadable(why.to_owned()),
-                ));
+                return self.invalid("severity.rise.when", when, why);
             }
             let after = rise.after.as_ref();
             let when = rise.when.as_ref();

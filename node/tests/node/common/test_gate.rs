@@ -10,11 +10,9 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::{FencingToken, LeafIndex};
 use quorate_node::action::{Carried, Permits};
 use quorate_node::config::Config;
-use quorate_node::gate::{
-    Allowed, Gate, Gatekeeper, GatekeeperContext,  Means, Refusal, Who,
-};
+use quorate_node::gate::{Allowed, Gate, Gatekeeper, GatekeeperContext, Means, Refusal, Who};
 use quorate_node::host::clock::Clock;
-use quorate_node::journal::{Entry, Journal, JournalHandle, Owner, JournalHalt};
+use quorate_node::journal::{Entry, Journal, JournalHalt, JournalHandle, Owner};
 use quorate_node::log::trust::View;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
