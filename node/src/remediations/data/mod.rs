@@ -64,8 +64,7 @@ use self::system::System;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, DiskError, Execution, Measure, MeasuredEffect, MemberReader,
-    Observation, Order, PermitOffers, Plan, Preflight, PrepareRefused, Prepared,
-    Witness,
+    Observation, Order, PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::member::service::Service;
 use crate::member::site::Site;
