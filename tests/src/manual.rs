@@ -71,6 +71,7 @@ fn run_within(commands: &[String], limit: &str) -> Output {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
     // With pipes, a daemon that outlives the shell would block the test for ever.
     let [stdout, stderr] = [(); 2].map(|()| tempfile::NamedTempFile::new().expect("a file"));
+    quorate_harness::load::wait_for_room();
     let status = isolated("timeout")
         .args(["--kill-after=1m", limit, "bash", "-c", &script])
         .current_dir(place.path())

@@ -104,6 +104,7 @@ impl WorkingCopy {
 
     /// Starts `coordinator` or `agent` with this id, from `program`.
     pub fn start(&self, program: PathBuf, role: &str, id: &str) -> Process {
+        quorate_harness::load::wait_for_room();
         let launcher = Launcher::new(&program, self.folder.path());
         let mut process = Process::daemon(&launcher, role, id, &launcher.config(role, id));
         process.start();

@@ -65,8 +65,9 @@ impl Launcher {
         self.client(&[], operator, arguments).output().expect("quorate runs")
     }
 
-    /// Runs `quorate init` with `options`.
+    /// Runs `quorate init` with `options`, once the host has room for another deployment.
     pub fn init(&self, options: &[&str]) -> io::Result<()> {
+        crate::load::wait_for_room();
         let relative = self.directory.as_ref().and_then(|it| self.root.strip_prefix(it).ok());
         let root = relative.unwrap_or(&self.root).to_string_lossy();
         let arguments = [&["init", &*root], options].concat();

@@ -22,6 +22,7 @@ pub mod deployment;
 pub mod etcd;
 mod founding;
 pub mod launcher;
+pub mod load;
 pub mod namespaces;
 pub mod neo;
 pub mod nostr;

@@ -242,9 +242,10 @@ fn the_charter_page_has_every_rule_with_its_override() {
     assert!(rules.len() > 20, "{rules:?}");
     for rule in rules {
         let row = table.lines().find(|row| row.starts_with(&format!("| `{rule}` |"))).expect(rule);
-        // The state machine accepts no override of its two waits, a settlement or a missing gate.
-        let operators = Override::operators_needed(&rule.parse().expect("a name"))
-            .filter(|_| !["veto-window", "abandon-wait", "settlement", "watched"].contains(&rule));
+        // The state machine accepts no override of its three waits, a settlement or a missing gate.
+        let operators = Override::operators_needed(&rule.parse().expect("a name")).filter(|_| {
+            !["veto-window", "abandon-wait", "back-off", "settlement", "watched"].contains(&rule)
+        });
         let operators = operators.map_or("none".to_owned(), |count| count.to_string());
         assert!(row.ends_with(&format!("| {operators} |")), "{row}");
     }

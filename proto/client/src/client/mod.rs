@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::Verdict;
 use quorate_attest::charter::Charter;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::proposal::Proposal as Statement;
 use quorate_attest::signed::Signed;
+use quorate_attest::vote::VoteChoice as Verdict;
 use quorate_platform::guard::{GUARD_DIR, Guard};
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::{blocking, key_file};
