@@ -1,11 +1,13 @@
 //! Compares the members' data by their readings, within related histories.
 
-use quorate_attest::reading::declared::beyond;
+use quorate_attest::reading::damage::Damage;
+use quorate_attest::reading::data::DiskClass;
+use quorate_attest::reading::declared::{beyond, is_foreign};
 use quorate_attest::reading::{Reading, Role, Source};
 
 use super::member::Member;
 use super::reason::Caution;
-use super::state::ClusterState;
+use super::state::{ClusterState, Strategy};
 
 /// Returns whether the history of `later` has left that of `earlier`.
 fn has_left(later: &Reading, earlier: &Reading) -> bool {
@@ -51,6 +53,39 @@ impl ClusterState {
         self.beside_each_writer(member, |own, other| {
             !has_left(other, own) && (!own.is_related_to(other) || own.ahead_of(other).known > 0)
         })
+    }
+
+    /// Finds foreign data on hosts that have no mark yet, whose gates would let it start.
+    pub(super) fn compare_unmarked(&mut self) {
+        // Where a standby simply copies its primary, another history need not be another cluster.
+        if self.strategy() != Some(Strategy::Declaration) {
+            return;
+        }
+        let found = Vec::from_iter(self.members.iter().map(|it| self.stands_apart(it)));
+        for (member, _) in self.members.iter_mut().zip(found).filter(|(_, is_found)| *is_found) {
+            (member.class, member.damage) = (DiskClass::Foreign, Some(Damage::FOREIGN));
+            member.seems_foreign = true;
+        }
+    }
+
+    /// Compares a stopped member with those that take writes, or else with all other voters. Lost hosts
+    /// count, as they do in the preflight, which lets such a member survive only by an adoption.
+    fn stands_apart(&self, member: &Member) -> bool {
+        let known = self.answers.readings.known_data(&member.id);
+        let is_marked = known.is_some_and(|it| it.mark.is_some() || it.finding.is_some());
+        if is_marked || member.is_damaged() || member.is_up() || !member.has_readable_data() {
+            return false;
+        }
+        let is_apart = |own: &Reading, other: &Reading| is_foreign(own, other, self.id.as_str());
+        let others = self.select(|it| it.is_voter() && it.id != member.id && it.has_data());
+        let agrees = |other: &&Member| {
+            let (own, theirs) = (&member.data, &other.data);
+            theirs.is_related_to(&others[0].data) && is_apart(own, theirs) && is_apart(theirs, own)
+        };
+        member.is_voter()
+            && !others.iter().any(|other| other.is_unrelated())
+            && (self.beside_each_writer(member, is_apart)
+                || others.len() > 1 && others.iter().all(agrees))
     }
 
     /// Returns the writes that a declaration has given up, once the disk of a dead member shows them.

@@ -48,6 +48,8 @@ pub struct Member {
     /// The class of the member's data, by its last reading.
     pub class: DiskClass,
     pub(super) damage: Option<Damage>,
+    /// Whether only a comparison with the other members calls its data foreign, and no mark of its own.
+    pub(super) seems_foreign: bool,
     /// The history and the highest position at which the member has participated.
     pub(super) mark: Option<Reading>,
     /// The present health, by the member's own agent.
@@ -120,6 +122,7 @@ impl Member {
             damage: Damage::of(&answers.readings, &id),
             mark,
             health: report(id.clone(), status, &answers.readings).live_health().cloned(),
+            seems_foreign: false,
             is_unlisted: false,
             id,
         }

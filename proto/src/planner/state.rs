@@ -80,6 +80,7 @@ impl ClusterState {
         let verdict = answers.verdict.clone().unwrap_or_default();
         let mut state =
             Self { id, members, verdict, answers, unguarded: Vec::new(), has_outside_votes: false };
+        state.compare_unmarked();
         state.compare_member_lists();
         // The call for the verdict may have failed. A coordinator that has just started knows less than the one
         // that sent the status, and must not hide an outage.

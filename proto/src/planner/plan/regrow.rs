@@ -132,7 +132,8 @@ impl ClusterState {
         let is_back = member.fresh_note().is_some_and(|note| {
             note.source == Source::Running && note.reading.participating == Some(true)
         });
-        let is_unrelated = has_own_data && member.is_unrelated();
+        // Only a mark shows that the serving members, and not this one, hold the cluster's data.
+        let is_unrelated = has_own_data && member.is_unrelated() && !member.seems_foreign;
         Some(if has_own_data && is_back {
             look_again(None, Reason::ProbesLag(member.id.clone()))
         } else if !self.can_rely_on(Member::is_up) {

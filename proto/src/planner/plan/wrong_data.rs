@@ -36,8 +36,8 @@ impl ClusterState {
         let report = self.report();
         let strays = report.strays();
         let strays = self.select(|member| {
-            // A reading outlasts the process.
-            let may_run = member.is_up() || !member.is_held;
+            // A reading outlasts the process, and a member without a mark is compared only once it is down.
+            let may_run = member.is_up() || !member.is_held && !member.seems_foreign;
             may_run && strays.iter().any(|it| it.name == member.id)
         });
         let hold = |member: &&Member| {

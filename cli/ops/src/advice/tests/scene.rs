@@ -27,7 +27,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::number::{Incarnation, LeafIndex};
 use quorate_attest::operator_statement::Scope;
-use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::{ClusterReadings, FirstStep};
 use quorate_attest::start::{RECOVERY_FACT, START_PARAM};
 use quorate_proto::pb::v1::{
     Action, ClusterStatus, ClusterVerdict, Decision, DecisionState, Execution, Param, Proposal,
@@ -114,7 +114,7 @@ impl Scene {
                 answers.incarnation = Incarnation::new(number.parse().unwrap()).ok();
             }
             ["hosts-wait"] => {
-                "quorate hosts permit".clone_into(&mut answers.verdict.as_mut().unwrap().command)
+                answers.verdict.as_mut().unwrap().step = FirstStep::PermitHosts.to_string();
             }
             ["watching", ref members @ ..] => {
                 answers.facts.extend(members.iter().map(|it| fact(it, "host", &[it, "watching"])));
