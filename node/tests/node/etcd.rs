@@ -493,7 +493,7 @@ async fn a_survivor_is_not_stopped_without_time_for_its_copy_or_without_a_witnes
     let late = Order { copy: Duration::ZERO, ..order(SOON) };
     let done = survivor.adapter.execute(&prepared, &late).await;
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
-    assert!(done.detail.contains("--expires"), "{done:?}");
+    assert!(done.detail.contains("--param work-ms"), "{done:?}");
     let blind = Prepared { witness: Default::default(), ..prepared };
     let done = survivor.adapter.execute(&blind, &order(SOON)).await;
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");

@@ -7,11 +7,11 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
 use quorate_attest::history::Orders;
-use quorate_attest::id::Nonce;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{Action, Adapter as _, plan_of};
+use quorate_node::execute::process_nonce;
 use quorate_node::gate::{Refusal, Start};
 use quorate_node::journal::{Entry, Phase};
 
@@ -51,9 +51,10 @@ async fn interrupt(ban: &DecidedAction) {
         report: None,
         orders: Orders::Action,
     };
+    let nonce = process_nonce(&ban.directory.path().join("journal.redb")).expect("randomness");
     let started = ban.stage.executor.journal.with(move |journal| {
         journal.accept(entry)?;
-        journal.ready(&cluster, token, prepared.clone(), Nonce::from_bytes([7; 16]))?;
+        journal.ready(&cluster, token, prepared.clone(), nonce)?;
         journal.start(&cluster, token, now, prepared, None)
     });
     started.await.expect("the journal").expect("a start");

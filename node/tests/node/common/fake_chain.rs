@@ -113,7 +113,8 @@ impl Chain for FakeChain {
 impl Adapter for FakeChain {
     fn describe(&self) -> Description {
         let mut description = self.bans.describe();
-        description.kinds.retain(|kind| self.can_declare || *kind != Kind::DeclareDead);
+        let relies_on_stops = |kind: &Kind| matches!(kind, Kind::DeclareDead | Kind::IsolateMember);
+        description.kinds.retain(|kind| self.can_declare || !relies_on_stops(kind));
         description
     }
 
