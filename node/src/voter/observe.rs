@@ -205,7 +205,7 @@ mod tests {
         let lines = of_a_large_cluster(Version::V2);
         assert_eq!(lines.len(), 200 + 149 + 2);
         assert!(lines.is_sorted());
-        assert_eq!(lines.last().map(String::as_str), Some("version 4"));
+        assert_eq!(lines.last(), Some(&format!("version {}", Version::LATEST)));
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
         let lines = of_a_large_cluster(Version::V1);
         let omitted = format!("omitted {}", 200 + 149 + 1 - (lines.len() - 2));
         let (up, own) = (format!("member m{:062} up", 150), format!("stopped m{:062}", 200));
-        for line in [omitted, up, own, "version 4".to_owned()] {
+        for line in [omitted, up, own, format!("version {}", Version::LATEST)] {
             assert!(lines.contains(&line), "{line}");
         }
         let bytes: usize = lines.iter().map(|line| line.len() + 6).sum();
