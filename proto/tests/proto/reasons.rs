@@ -152,7 +152,7 @@ fn a_temporary_refusal_carries_its_retry_time_and_delay() {
     assert_eq!(
         problem.to_string(),
         "the global budget is 1 per 60 s. Next allowed at 2026-01-31T01:21:21.5Z. Wait until \
-         `next_allowed`, amend the charter's budget, or under version 2 run \
+         `next_allowed`, amend the charter's budget, or run \
          `quorate override sign --rule budget`. \
          Command: quorate charter amend"
     );

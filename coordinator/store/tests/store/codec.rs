@@ -158,7 +158,7 @@ fn a_command_of_a_newer_version_and_a_corrupt_one_get_different_errors() {
     command.version = MachineVersion(MachineVersion::SUPPORTED.0 + 1);
     let bytes = codec::encode(&entry(1, command));
     let error = refused::<Entry>(&bytes);
-    assert!(matches!(error, CodecError::TooNew { needed: 5, supported: 4 }), "{error}");
+    assert!(matches!(error, CodecError::TooNew { needed: 6, supported: 5 }), "{error}");
     let mut bytes = codec::encode(&entry(1, pause(1)));
     let last = bytes.len() - 1;
     bytes[last] ^= 0xff;
