@@ -6,7 +6,7 @@ use quorate_attest::reading::{AlarmKind, Cause};
 use quorate_proto::pb::v1::{ActiveBan, AgentAlarm, ClusterReading, MemberReading};
 
 use super::{at, ms, span_ms};
-use crate::output::time::span;
+use crate::output::time::{now_ms, span};
 use crate::output::{Paper, Tone};
 
 /// The columns of [`cells`].
@@ -14,7 +14,9 @@ pub(super) const HEADER: [&str; 4] = ["role", "position", "lag", "age"];
 
 pub(super) fn cells(reading: &MemberReading) -> [String; 4] {
     let number = |value: Option<u64>| value.map_or("unknown".to_owned(), |it| it.to_string());
-    let age = span_ms(reading.age.as_ref());
+    // Without readings, the status gives only the time.
+    let by_own_clock = || Some(now_ms().saturating_sub(ms(reading.measured.as_ref())?));
+    let age = span_ms(reading.age.as_ref()).or_else(by_own_clock);
     let age = age.map_or("-".to_owned(), |ms| if ms < 1_000 { "0s".to_owned() } else { span(ms) });
     [reading.role_text(), number(reading.position), number(reading.lag), age]
 }
@@ -143,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_coordinators_position_is_shown_with_its_age() {
+    fn a_position_without_a_reading_is_shown_with_its_age() {
         let position_observed = "2020-01-01T00:00:00Z".parse().ok();
         let status = MemberStatus { position: Some(7), position_observed, ..Default::default() };
         let [role, position, lag, age] = cells(&MemberReading::of(&status, None));
