@@ -12,7 +12,7 @@ use quorate_core::{Body, notify::Notify};
 use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tonic::Status;
 
-use super::{authority, verify};
+use super::{authority, error, verify};
 use crate::{admission::Verifiers, replica::handle::Handle};
 
 /// Verifies a command that coordinator `peer` forwards for `caller`.
@@ -30,6 +30,10 @@ pub(crate) async fn verify(
     if let Some(caller) = caller {
         authority::check_submitter(handle, caller, &body).map_err(|refused| *refused)?;
     }
+    // The peer may run an older program, or be dishonest.
+    let admitted = handle.machine(|machine| machine.admit(&body));
+    let admitted = admitted.map_err(|error| error::read_status(&error))?;
+    admitted.map_err(|rejection| error::problem(&rejection, handle.clock().now()))?;
     Ok(match body {
         Body::Open(proposal) => {
             if let Some(in_force) = handle.in_force()

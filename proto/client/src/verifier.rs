@@ -115,6 +115,14 @@ impl VerifiedLog {
         self.decisions.get(&(cluster.parse().ok()?, DecisionNumber::new(number).ok()?))
     }
 
+    /// Returns whether `head` gives the verified log, at its present size, another root.
+    pub fn is_forked_by(&self, head: &CosignedHead) -> bool {
+        let Checkpoint { origin, size, root, .. } = &head.checkpoint;
+        self.verified.as_ref().is_some_and(|(known, _)| {
+            known.origin() == origin && known.size() == *size && known.head().root != *root
+        })
+    }
+
     /// Begins to extend the log up to `head`, unless that is no newer than what is verified.
     pub fn extension(&self, head: CosignedHead) -> Option<Extension> {
         let Checkpoint { origin, size, .. } = &head.checkpoint;

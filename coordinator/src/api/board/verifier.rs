@@ -72,24 +72,31 @@ impl Verifier {
         if let Ok(busy) = Arc::clone(&self.busy).try_lock_owned() {
             let (verifier, note) = (Arc::clone(self), head.note.clone());
             task::spawn(async move {
-                let failure = verifier.extend(&note).await.err();
-                verifier.state.send_modify(|state| state.failure = failure);
+                let extended = verifier.extend(&note).await;
+                verifier.state.send_modify(|state| state.note(extended));
                 drop(busy);
             });
         }
         tokio::time::timeout(WAIT, self.busy.lock()).await.ok();
     }
 
-    async fn extend(&self, note: &[u8]) -> Result<(), Failure> {
+    /// Returns whether the verified log has grown.
+    async fn extend(&self, note: &[u8]) -> Result<bool, Failure> {
         let head = CosignedHead::parse(note)
             .map_err(|why| Failure::Invalid(format!("the log's head is invalid: {why}")))?;
+        if self.state.borrow().log.is_forked_by(&head) {
+            return Err(Failure::Invalid(
+                "it has another root than before, at the same size".into(),
+            ));
+        }
         let begun = self.state.borrow().log.extension(head);
-        let Some(extension) = begun else { return Ok(()) };
+        let Some(extension) = begun else { return Ok(false) };
         let extension = extension.fetch(&self.client).await?;
         let now = quorate_client::verifier::now()?;
         let mut committed = Ok(());
         self.state.send_modify(|state| committed = state.log.commit(extension, now));
-        Ok(committed?)
+        committed?;
+        Ok(true)
     }
 
     /// Returns the reason why the log that the coordinator serves does not verify.
@@ -107,6 +114,15 @@ impl Verifier {
 }
 
 impl State {
+    /// Records an attempt to extend the log. Only a longer log that verifies ends an alarm, so that a
+    /// coordinator cannot erase one by showing an older head, or by falling silent.
+    fn note(&mut self, extended: Result<bool, Failure>) {
+        let is_alarmed = matches!(self.failure, Some(Failure::Invalid(_)));
+        if !is_alarmed || matches!(extended, Ok(true) | Err(Failure::Invalid(_))) {
+            self.failure = extended.err();
+        }
+    }
+
     fn check(&self, shown: &pb::Decision) -> Finding {
         let Some(signed) = self.log.decision(&shown.cluster, shown.number) else {
             return match &self.failure {
@@ -182,7 +198,13 @@ mod tests {
 
         let later = pb::Decision { leaf_index: 3, number: 2, ..shown.clone() };
         assert_eq!(state.check(&later), Finding::Checking(None));
-        state.failure = Some(Failure::Invalid("a fork".to_owned()));
+        let mut forked = CosignedHead::parse(&world.head(2, world.now)).unwrap();
+        assert!(!state.log.is_forked_by(&forked));
+        forked.checkpoint.root = leaf_hash(b"another log");
+        assert!(state.log.is_forked_by(&forked));
+        state.note(Err(Failure::Invalid("a fork".to_owned())));
+        state.note(Ok(false));
+        state.note(Err(Failure::Unavailable("no answer".to_owned())));
         assert_eq!(state.check(&later), Finding::Invalid("a fork".to_owned()));
         assert_eq!(state.check(&shown), Finding::Verified);
     }
