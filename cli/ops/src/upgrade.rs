@@ -8,6 +8,7 @@ use quorate_proto::pb::v1::{AgentState, Fact, GetStatusRequest, GetStatusRespons
 
 use crate::amendment;
 use crate::failure::Failure;
+use crate::mailbox::gather;
 use crate::session::Session;
 
 /// The command that raises the rules.
@@ -52,16 +53,19 @@ pub async fn lagging(session: &Session, charter: &Charter) -> Result<Vec<Lagging
     let newest = Version::LATEST.number();
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
     let status = session.client.get_status(request).await?;
-    let answers = session.client.status_everywhere().await;
-    let answers = Vec::from_iter(answers.into_iter().filter_map(|(_, answer)| answer.ok()));
+    let ask = |id| {
+        let client = session.client.clone();
+        async move { client.status_of(id, false).await }
+    };
+    let answers = gather(session.client.endpoints().map(|it| it.id), ask).await.answers;
     let mut all = Vec::new();
     for key in &charter.coordinator {
         let Some(id) = charter.node_id(key.name()) else { continue };
         let supports = |it: &GetStatusResponse| it.supported_versions.get(&id) >= Some(&newest);
         // Its own answer counts first: the log still has the report of one that has gone back to an
         // older program, which leaves the map empty.
-        let own = answers.iter().find(|it| it.coordinator_id == id);
-        if !own.map_or_else(|| answers.iter().any(supports), supports) {
+        let own = answers.get(&id);
+        if !own.map_or_else(|| answers.values().any(supports), supports) {
             let is_silent = own.is_none();
             let name = format!("coordinator/{id}");
             all.push(Lagging { key: key.name().clone(), name, is_silent });

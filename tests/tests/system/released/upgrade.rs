@@ -46,7 +46,7 @@ async fn a_lost_host_with_a_coordinator_and_the_slot_is_left_out() {
     let mut site = Site::of("released-2");
     site.start(&[4, 5], &["n2", "n3"]);
     let lost = "--lost coordinator/1,agent/n1";
-    site.until_says("upgrade CONFIRM", false, &format!("add {lost} ")).await;
+    site.until_says("upgrade CONFIRM", false, &format!("add {lost}")).await;
     site.until_says("upgrade CONFIRM --lost agent/n1", false, "no answer from coordinator/1 ")
         .await;
     // The coordinators wait for it too, unless the signed text gives it up.
