@@ -203,19 +203,13 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         Ok(Vec::new())
     }
 
-    /// Fetches the last known positions of the cluster's members, unverified and perhaps several of
-    /// one agent.
-    async fn positions(&self, _cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
-        Ok(Vec::new())
-    }
-
     /// Fetches the last known readings and positions of the cluster's members, unverified and perhaps
     /// several of one agent.
     async fn readings(
         &self,
-        cluster: &ClusterId,
+        _cluster: &ClusterId,
     ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
-        Ok((Vec::new(), self.positions(cluster).await?))
+        Ok((Vec::new(), Vec::new()))
     }
 
     /// Submits this agent's memory of its member's data, and fetches those of the cluster, unverified

@@ -114,7 +114,11 @@ const FAULTS: &[Field] = &[("", Syntax::Count, "Byzantine coordinators tolerated
 const VERSION: &[Field] =
     &[("", Syntax::OneOf(&["1", "2", "3", "4", "5"]), "rules version; unset: 1")];
 const CLASS: &[Field] = &[
-    ("share", Syntax::Fraction, "share of the electorate that approvals must exceed"),
+    (
+        "share",
+        Syntax::Fraction,
+        "share of the agents, or for a charter of the operators, to exceed",
+    ),
     ("min-approvals", Syntax::Count, "fewest approvals"),
     ("min-operators", Syntax::Count, "fewest operators among the approvals"),
     ("veto-window", Syntax::Duration, "wait after approval, unless all operators approved"),

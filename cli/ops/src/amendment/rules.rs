@@ -26,7 +26,7 @@ const CHANGES: [(Version, &str); 7] = [
 const SHARES: [(Class, u64, u64); 2] = [(Class::Cluster, 2, 3), (Class::Irreversible, 1, 2)];
 
 /// Describes the rules that `new` has and `old` lacks.
-pub(super) fn changes(old: &Charter, new: &Charter) -> Vec<String> {
+pub(crate) fn changes(old: &Charter, new: &Charter) -> Vec<String> {
     let gained = CHANGES.iter().filter(|(it, _)| old.version() < *it && *it <= new.version());
     gained.map(|(version, change)| format!("version {version}: {change}")).collect()
 }

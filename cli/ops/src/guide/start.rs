@@ -188,8 +188,11 @@ impl Start<'_> {
         loop {
             tokio::time::sleep(POLL).await;
             match self.read().await {
-                // The coordinators may be electing a leader.
-                Err(failure) if failure.kind == Exit::NoQuorum && Instant::now() < self.end => {}
+                // The coordinators may be electing a leader, or reading their logs after a restart.
+                Err(failure)
+                    if (failure.kind == Exit::NoQuorum
+                        || failure.reason == LocalReason::NotKnownYet.word())
+                        && Instant::now() < self.end => {}
                 taken => return taken,
             }
         }

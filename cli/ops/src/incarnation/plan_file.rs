@@ -421,7 +421,12 @@ impl IncarnationPlan {
                  agent that goes on needs this program"
             )
         });
-        raise.into_iter().chain(rules::warnings(&self.previous, self.charter())).collect()
+        let changes = rules::changes(&self.previous, self.charter());
+        raise
+            .into_iter()
+            .chain(changes)
+            .chain(rules::warnings(&self.previous, self.charter()))
+            .collect()
     }
 
     /// Returns the report.

@@ -45,8 +45,8 @@ pub struct Offer<'a> {
 /// left unchanged.
 ///
 /// # Errors
-/// The grant is for other keys or is damaged, or a key has had a store before. A grant of a deployment
-/// with parties needs its owner's consent, so it is only saved for `quorate join accept`.
+/// The grant is for other keys or is damaged, or a key has had a store before. A grant for a request
+/// that names a party needs its owner's consent, so it is only saved for `quorate join accept`.
 pub(crate) fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
     let offer = Offer::new(directory, grant, None, false)?;
     if offer.is_complete() || !offer.needs_consent {

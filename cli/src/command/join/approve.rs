@@ -387,7 +387,7 @@ impl GrantInputs<'_> {
                 "{} cannot sign the grants: the charter lists no such operator with full rights",
                 signer.name()
             ))
-            .help("add --key with the key of such an operator"));
+            .help("add --key with the key of such an operator; if all of them are new, amend with --share, and then let one run `quorate join grant`"));
         }
         let mut each = grants.iter_mut().zip(requests);
         each.try_for_each(|((grant, _), request)| grant.sign(request, &signer))

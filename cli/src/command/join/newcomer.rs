@@ -209,7 +209,8 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
     }
     let offer = Offer::new(&args.dir, &grant, args.own.as_deref(), args.fingerprint.is_some())?;
     if args.dry_run {
-        let accept = consent::command(&offer, &args.dir, &args.grant, args.own.as_deref());
+        let mut accept = consent::command(&offer, &args.dir, &args.grant, args.own.as_deref());
+        accept.extend(args.fingerprint.map(|it| format!(" --fingerprint={it}")));
         return env.succeed(&OfferView::of(&offer, vec![accept]));
     }
     if !offer.is_complete() {

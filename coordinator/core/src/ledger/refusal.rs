@@ -83,7 +83,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the recent refusals of automatic decisions with the kind and target of `proposal`.
+    /// Returns the recent refusals of automatic decisions in the series of `proposal`.
     pub(crate) fn refusals_of(&self, proposal: &Proposal) -> Option<Series> {
         self.back_offs.0.get(&self.key_of(proposal)).copied()
     }

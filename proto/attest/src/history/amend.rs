@@ -80,7 +80,7 @@ fn check_both_thresholds(
     let approvers = signers(signed, &[old, new], signatures)?;
     check_threshold("old", old, &approvers)?;
     check_threshold("new", new, &approvers)?;
-    // A recovery restores keys that their parties had, and an absent party must not block it.
+    // A recovery is exempt: it replaces lost keys, and an absent party must not block it.
     let is_amendment = new.origin == old.origin;
     let applies = new.is_v5() && is_amendment && !mutant::is("quorum-adds-keys-to-a-party");
     match applies.then(|| old.unconsented_parties(new, &approvers).pop_first()).flatten() {

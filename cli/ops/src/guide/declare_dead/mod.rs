@@ -38,8 +38,8 @@ pub use self::growth::GrowthOptions;
 use self::reporter::{Reporter, Turn};
 use self::survivor::Survivor;
 use crate::deployment::HostPort;
-use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
+use crate::failure::{Failure, LocalReason};
 use crate::files::{self, COORDINATOR_CONFIG};
 use crate::guide::confirm::Confirm;
 use crate::guide::console::{Console, Pending};
@@ -312,6 +312,7 @@ impl Guide<'_> {
         let is_starting = is_starting
             || (!has_quorum && !self.memory.survivors.is_empty() && failure.kind == Exit::NoQuorum);
         failure.reason == ErrorCode::ExpectationFailed.reason()
+            || failure.reason == LocalReason::NotKnownYet.word()
             || (failure.kind == Exit::NoQuorum && (has_quorum || is_starting))
             || (failure.kind == Exit::Precondition && is_starting)
     }

@@ -41,7 +41,7 @@ pub(super) fn are_founded(
         "there is only one request".to_owned()
     } else {
         let chosen = "Each request has an operator, so each becomes a party with one vote. If they \
-                      all belong to one team, found again with --one-team.";
+                      all belong to one team, found again in a new directory, with --one-team.";
         return Ok((true, chosen.to_owned()));
     };
     let chosen = format!(
