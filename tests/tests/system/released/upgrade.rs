@@ -109,9 +109,11 @@ async fn the_recovery_of_a_lost_quorum_raises_the_fourth_releases_rules() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_restore_of_an_old_backup_raises_the_rules() {
-    let site = Site::of("released-3");
+    let mut site = Site::of("released-3");
+    site.start(&[1, 4, 5], &[]);
     let config = "--config @coordinator-1/coordinator.toml";
-    site.json("ana", &format!("backup create @old.backup {config}"));
+    site.until_says(&format!("backup create @old.backup {config}"), true, "").await;
+    site.running.clear();
     for id in site.coordinators {
         fs::remove_dir_all(site.copy.path(&format!("coordinator-{id}/data"))).expect("a store");
     }
