@@ -178,13 +178,7 @@ impl Agent {
         let charter = pinned_charter(&config.charter)?;
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
         let signer = Arc::new(identify(&config, &charter.statement, &tls)?);
-        let owner = Owner::new(config.name.clone(), config.cluster.clone());
-        key_file::check_directory(&config.data_dir)?;
-        upkeep::set_space_aside(&config);
-        checks::data_directory(&config)?;
-        let journal = Journal::open(&config.journal(), &owner)?;
-        legacy::migrate(&config.data_dir)
-            .map_err(|source| AgentError::Migrate { path: config.data_dir.clone(), source })?;
+        let journal = open_data_directory(&config)?;
         let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
         let trust = kept_trust(&journal, &charter, &config, &clock)?;
         let permits = Permits::default();
@@ -276,6 +270,18 @@ impl Agent {
         running.spawn("monitor", async move { monitor.run(readings, stop).await.map_err(text) });
         Ok(running)
     }
+}
+
+/// Opens the journal, and migrates the files of earlier releases under its lock.
+fn open_data_directory(config: &Config) -> Result<Journal, AgentError> {
+    let owner = Owner::new(config.name.clone(), config.cluster.clone());
+    key_file::check_directory(&config.data_dir)?;
+    upkeep::set_space_aside(config);
+    checks::data_directory(config)?;
+    let journal = Journal::open(&config.journal(), &owner)?;
+    legacy::migrate(&config.data_dir)
+        .map_err(|source| AgentError::Migrate { path: config.data_dir.clone(), source })?;
+    Ok(journal)
 }
 
 fn halted_start(why: impl ToString) -> AgentError {
@@ -421,7 +427,7 @@ impl Running {
         let stop = self.stop.clone();
         self.spawn("uploader", async move { record::carry(uploader, stop).await.map_err(text) });
         let stop = self.stop.clone();
-        self.spawn("executor", async move { worker.run(stop).await.map_err(text) });
+        self.spawn("executor", async move { Box::pin(worker.run(stop)).await.map_err(text) });
         let stop = self.stop.clone();
         self.spawn("reporter", async move {
             crate::execute::work::report(reporter, wake, stop).await.map_err(text)

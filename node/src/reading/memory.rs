@@ -771,8 +771,7 @@ mod tests {
     fn a_member_is_idle_only_after_a_few_seconds_without_participating() {
         let (mut memory, mut world) = (MemberMemory::default(), World::new());
         let idle = [false, false, false, false, true].map(|participating| {
-            let mut reading = Reading::default();
-            reading.participating = Some(participating);
+            let reading = Reading { participating: Some(participating), ..Reading::default() };
             record(&mut memory, &mut world, Attempt::Running(reading));
             memory.is_idle()
         });

@@ -101,8 +101,7 @@ pub(super) fn play(_: Seed) -> Vec<String> {
     let truncated = runs(runs(full.clone(), &logged(true, Some(1))), &logged(false, None));
     let restored = runs(runs(truncated, &logged(true, Some(2))), &data("a", FULL));
 
-    let mut uncounted = Reading::default();
-    uncounted.holds_data = true;
+    let uncounted = Reading { holds_data: true, ..Reading::default() };
 
     let checks = [
         (

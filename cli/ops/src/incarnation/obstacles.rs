@@ -42,6 +42,7 @@ pub(super) fn lift(bundle: &mut Bundle, forecast: &Forecast) -> Result<Vec<Obsta
             "correct the options, or plan with --no-declaration and then follow `quorate status`",
         )
     })?;
+    let survivor = bundle.review(charter)?.survivor;
     let mut obstacles: Vec<Obstacle> = Vec::new();
     for blocker in blockers.iter().filter(|it| !ends_by_itself(it)) {
         let rule = rule_of(blocker);

@@ -24,8 +24,8 @@ impl Step<'_> {
         if self.state.ledger.is_some() {
             return Err(Rejection::AlreadyFounded);
         }
-        let leaf = CanonicalLeaf::of(&Leaf::Charter(canonical(charter)?))
-            .map_err(|error| LeafRefused::from(error))?;
+        let leaf =
+            CanonicalLeaf::of(&Leaf::Charter(canonical(charter)?)).map_err(LeafRefused::from)?;
         let ledger = Ledger::found(&leaf, Signatures::Trust).map_err(refused)?;
         let epoch = ledger.history().epoch();
         self.state.observations.watch(ledger.charter(), self.state.time);

@@ -113,7 +113,7 @@ impl<'a> Step<'a> {
 
     /// Validates and appends a leaf, and emits it as an effect.
     fn append(&mut self, leaf: &Leaf) -> Result<LeafIndex, Rejection> {
-        let leaf = CanonicalLeaf::of(leaf).map_err(|error| LeafRefused::from(error))?;
+        let leaf = CanonicalLeaf::of(leaf).map_err(LeafRefused::from)?;
         let ledger = self.state.ledger.as_mut().ok_or(Rejection::NotFounded)?;
         let (before, known) = (escalated(ledger), unverified(ledger));
         let index = ledger.append(&leaf, Signatures::Trust).map_err(refused)?;

@@ -79,8 +79,10 @@ impl Rehearsal<'_> {
         if declaration.is_some_and(|it| it.backup_method.is_some()) {
             return None;
         }
-        let mut kept = Reading::default();
-        kept.role = Some(self.adapters.data.as_ref()?.role_on(backup).await?);
+        let kept = Reading {
+            role: Some(self.adapters.data.as_ref()?.role_on(backup).await?),
+            ..Reading::default()
+        };
         let all = self.adapters.agent().cluster_readings().await.ok()?;
         let condition = adds_no_writer(&all, self.site.member, &kept)?;
         let fix = "take a backup of this member with `quorate data backup` on its host";

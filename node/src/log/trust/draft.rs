@@ -161,9 +161,10 @@ impl Replay {
                 all.flat_map(|it| it.entries.keys()).filter(|it| it.topic().is_in_charter());
             let mut values: BTreeMap<_, _> = lines.map(|it| (it.clone(), None)).collect();
             values.extend(pinned.registers().into_iter().map(|(it, value)| (it, Some(value))));
-            let mut memory = Memory::default();
-            memory.entries =
-                values.into_iter().map(|(it, to)| (it, Entry::new(stamp, to))).collect();
+            let memory = Memory {
+                entries: values.into_iter().map(|(it, to)| (it, Entry::new(stamp, to))).collect(),
+                ..Memory::default()
+            };
             sources.push((PINNED.to_owned(), memory));
         }
         sources

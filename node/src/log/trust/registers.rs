@@ -52,10 +52,9 @@ impl Registers {
         all.extend(
             history.clusters().flat_map(|(name, _)| values(history, bans, isolations, name)),
         );
-        let mut now = Memory::default();
-        now.floor = history.stamp();
         let entry = |(subject, value)| (subject, Entry::new(history.stamp(), Some(value)));
-        now.entries = all.into_iter().map(entry).collect();
+        let entries = all.into_iter().map(entry).collect();
+        let now = Memory { floor: history.stamp(), entries };
         Self { now: Arc::new(now), ..Self::default() }
     }
 

@@ -84,8 +84,7 @@ mod tests {
     use crate::action::chain::Conflict;
 
     fn lines(sight: &ChainSight, participating: Option<bool>) -> Vec<String> {
-        let mut reading = Reading::default();
-        reading.participating = participating;
+        let mut reading = Reading { participating, ..Reading::default() };
         sight.add_faults(&mut reading);
         reading.alarms.iter().map(|it| format!("{} {}: {}", it.kind, it.subject, it.text)).collect()
     }
@@ -103,8 +102,7 @@ mod tests {
         let (stall, networks) = (Some("overdue".to_owned()), vec!["7".parse().unwrap()]);
         let sight = ChainSight { stall, networks, ..ChainSight::default() };
         for (own, wanted) in [("7", (None, 1)), ("8", (Some(false), 0))] {
-            let mut reading = Reading::default();
-            reading.history = own.parse().ok();
+            let mut reading = Reading { history: own.parse().ok(), ..Reading::default() };
             sight.add_faults(&mut reading);
             assert_eq!((reading.participating, reading.alarms.len()), wanted);
         }

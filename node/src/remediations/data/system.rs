@@ -87,8 +87,10 @@ impl System {
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
             Some(role) => {
                 let mut reading = own.unwrap_or_else(|why| {
-                    let mut unread = Reading::default();
-                    unread.problem = (why == DiskError::Pending).then(|| why.to_string());
+                    let unread = Reading {
+                        problem: (why == DiskError::Pending).then(|| why.to_string()),
+                        ..Reading::default()
+                    };
                     unread
                 });
                 reading.role = Some(role?);

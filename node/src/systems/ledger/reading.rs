@@ -77,8 +77,7 @@ impl MemberReader for LedgerAdapter {
         if names.iter().all(|name| name == "node_id" || name.as_encoded_bytes().starts_with(b".")) {
             return Ok(Reading::at(Some(0)));
         }
-        let mut disk = Reading::default();
-        disk.history = self.history_by_id().await;
+        let mut disk = Reading { history: self.history_by_id().await, ..Reading::default() };
         self.ids.recognise(&mut disk);
         if disk.history.is_some() {
             let why = "its data has another node's id; put its own data back, or rejoin it";

@@ -117,8 +117,7 @@ impl Info {
 
     /// Returns the reading of a server that has `role` in its cluster.
     pub(super) fn reading(&self, role: Option<Role>) -> Reading {
-        let mut reading = Reading::default();
-        reading.role = role;
+        let mut reading = Reading { role, ..Reading::default() };
         if self.is("loading", "1") {
             (reading.participating, reading.serving) = (Some(false), Some(false));
             reading.problem = Some("Redis is loading its data; wait for it".to_owned());

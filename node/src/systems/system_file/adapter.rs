@@ -96,7 +96,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let needs = |what: &str| refuse(format!("a system file also needs {what}"));
     let file = SystemFile::read(&site.path(&config.file)).and_then(SystemFile::checked);
     let file = file.map_err(|why| refuse(why.to_string()))?;
-    let folders = (&*site.path(Path::new(".")), &*site.data_dir);
+    let folders = (&*site.path(Path::new(".")), site.data_dir);
     let here = Installation::new((file, &config), (site.cluster, site.member), folders, site.gate);
     let here = here.map_err(refuse)?;
     let forensic_dir = here.forensic_dir.clone();

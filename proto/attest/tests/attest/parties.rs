@@ -288,7 +288,7 @@ fn only_a_party_itself_adds_a_key_under_its_name() {
         };
         assert_eq!(
             Vec::from_iter(charter.unconsented_parties(&next, &keys(false))),
-            [party.clone()]
+            std::slice::from_ref(&party)
         );
         assert!(charter.unconsented_parties(&next, &keys(true)).is_empty(), "change {at}");
     }

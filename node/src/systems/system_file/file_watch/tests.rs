@@ -41,8 +41,7 @@ async fn play(story: &str) -> Option<String> {
             "run" | "refused" | "ungated" => {
                 let runs = [("refused", Run::Refused), ("ungated", Run::Unchecked)];
                 let run = runs.iter().find(|it| it.0 == words[0]).map_or(Run::Checked, |it| it.1);
-                let mut reading = Reading::default();
-                reading.participating = Some(true);
+                let mut reading = Reading { participating: Some(true), ..Reading::default() };
                 watch.running(&mut reading, listing(&data, words[1]), run).await;
                 fault = watch.finding().await.map(|it| it.fact);
             }
