@@ -31,6 +31,12 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replicas.live(Span::from_secs(15));
     done(&mut replicas, "n1", &declaration);
     the_dead_vote(&mut replicas);
+    // The one who lives on would start alone once more, beside itself.
+    let again = declare(&mut replicas, "n1", &["n4", "n5"], &["n2", "n3"]);
+    replicas.put_to_vote(&again, &everybody());
+    replicas.live(Span::from_secs(10));
+    // It would be allowed once a member has rejoined.
+    replicas.veto("ana", &again);
     let readmit = replicas.draft(
         &Draft {
             by: "ben",
@@ -44,12 +50,10 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replicas.put_to_vote(&readmit, &everybody());
     replicas.live(Span::from_secs(10));
     done(&mut replicas, "n2", &readmit);
-    // The one who lives on would start alone once more, beside itself.
-    let again = declare(&mut replicas, "n1", &["n4", "n5"], &["n2", "n3"]);
-    replicas.put_to_vote(&again, &everybody());
-    replicas.live(Span::from_secs(10));
     // The first survivor is listed only as fenced, not as dead.
-    let second = declare(&mut replicas, "n2", &[], &["n1", "n3", "n4", "n5"]);
+    let mut params = params("n2", &[], &["n1", "n3", "n4", "n5"]);
+    params.push("accept-loss unknown".to_owned());
+    let second = replicas.declaration("n2", &params, Span::from_secs(150));
     replicas.put_to_vote(&second, &everybody());
     replicas.live(Span::from_secs(30));
     replicas.into_violations()
@@ -60,13 +64,17 @@ fn everybody() -> Vec<&'static str> {
 }
 
 fn declare(replicas: &mut Replicas, survivor: &str, dead: &[&str], fenced: &[&str]) -> Proposal {
+    replicas.declaration(survivor, &params(survivor, dead, fenced), Span::from_secs(150))
+}
+
+fn params(survivor: &str, dead: &[&str], fenced: &[&str]) -> Vec<String> {
     let listed = |set: &str, members: &[&str]| -> Vec<String> {
         members.iter().map(|member| format!("{set} {member} attest:power-off")).collect()
     };
     let mut params = [listed("dead", dead), listed("fenced", fenced)].concat();
     params.extend([dead, fenced].concat().iter().map(|member| format!("identity {member} -")));
     params.push(format!("survivor {survivor}"));
-    replicas.declaration(survivor, &params, Span::from_secs(150))
+    params
 }
 
 /// The agent says that it has done what was decided, if it was.

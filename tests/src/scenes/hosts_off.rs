@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
+use quorate_attest::charter::Version;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
@@ -93,11 +94,12 @@ pub(super) fn play(_: Seed) -> Vec<String> {
 }
 
 fn run(case: &Case<'_>) -> Result<(), &'static str> {
-    let mut world = World::new();
+    // The first charter counts any coordinator as heard, also the one that the amendment replaces.
+    let mut world = World::under(Version::V1);
     let (old, anchor) = (Log::of(&world), Anchor::of(&world.charter));
     let (mut survivor, mut dead) = (Trust::new(anchor.clone()), Trust::new(anchor.clone()));
     (1..=3).for_each(|source| old.show(&mut dead, source, &world));
-    world.amend();
+    world.amend_to(Version::LATEST);
     let amended = Log::of(&world);
     (1..=3).for_each(|source| amended.show(&mut survivor, source, &world));
     world.advance(case.since_amendment);

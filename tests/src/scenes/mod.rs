@@ -170,6 +170,7 @@ pub const ALL: &[Scene] = &[
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("old-rules", "a restart is decided before the upgrade of the rules", old_rules::play),
     scene("old-admission", "proposals and votes arrive before the upgrade of the rules", old_rules::admission),
+    scene("old-budget", "one incident acts on five targets under rules version 1", old_rules::shared_units),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("gated-disks", "a gate meets intact, emptied, older and foreign data", wrong_data::play),
     scene("restarted-disks", "a restart is due on each class of disk", restarts_on_data::classes),

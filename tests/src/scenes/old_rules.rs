@@ -1,6 +1,6 @@
-//! Proposals and decisions under rules that are not the newest (*authority*).
+//! Proposals and decisions under rules that are not the newest.
 
-use quorate_attest::agent_statement::Answer;
+use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -12,6 +12,7 @@ use super::replicas::Replicas;
 use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
+use crate::sim::genesis::MEMBERS;
 
 /// An earlier release had admitted the votes. They would be enough under the newest rules too, so only the
 /// version can make the agent decline.
@@ -55,4 +56,24 @@ pub(super) fn admission(chance: Seed) -> Vec<String> {
         broken.push("authority: agents outvote two of three operators under version 4".to_owned());
     }
     broken
+}
+
+/// Version 1 let all actions of an incident on one target share a unit, and a Raft log may still hold such
+/// entries. One incident acts on five targets at once, and the class has three units (*budget*).
+pub(super) fn shared_units(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V1));
+    for member in MEMBERS {
+        replicas.live(Span::from_millis(10));
+        let (kind, target) = (Kind::CleanDisk, &format!("member:{member}"));
+        let draft = Draft { by: "ana", kind, target, executors: &[member], params: &[] };
+        let mut proposal = replicas.draft(&draft, Span::from_secs(2));
+        proposal.incident = "i-rush".parse().expect("an incident");
+        if replicas.put_to_vote(&proposal, &MEMBERS) {
+            let (_, decision) = replicas.decisions.last().cloned().expect("it was decided");
+            replicas.report(member, &decision, Answer::Applied, Effect::Effective);
+        }
+    }
+    // The checkers know only the newest rules.
+    let decided = replicas.decisions.len();
+    Vec::from_iter((decided > 3).then(|| format!("budget: three units pay for {decided} targets")))
 }

@@ -52,7 +52,8 @@ impl Electorate {
             if mutant::is("operators-not-needed") { 0 } else { self.policy.operators };
 
         let is_measured = measuring.approving >= self.need;
-        let is_wanted = people.approving >= majority && !mutant::is("operators-need-observers");
+        let needs_agents = self.voices > 0 && mutant::is("operators-need-observers");
+        let is_wanted = people.approving >= majority && !needs_agents;
         let is_rejected = keys.saturating_sub(people.possible()) * 2 >= keys
             && !mutant::is("rejections-end-nothing");
         let is_out_of_reach = operators.possible() < operators_need
