@@ -86,9 +86,7 @@ pub fn release(
     charter: Option<&Path>,
 ) -> Result<Release, Failure> {
     if aborts.is_empty() {
-        let mut release = Release::default();
-        release.survivor_destroyed = survivor_destroyed;
-        return Ok(release);
+        return Ok(Release { survivor_destroyed, ..Release::default() });
     }
     let charter = charter.ok_or_else(|| Failure::usage("--abort needs --charter FILE"))?;
     incarnation::release(aborts, survivor_destroyed, &files::read_charter(charter)?)

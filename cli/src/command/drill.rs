@@ -141,7 +141,7 @@ fn recovery(args: &RecoveryArgs, env: &Env) -> CommandResult {
                 Box::pin(rehearsal::answer(config)).await
             } else {
                 let listed = Box::pin(rehearsal::list_directories(&config)).await;
-                listed.map_err(|why| Failure::config(why))?
+                listed.map_err(Failure::config)?
             };
             env.printer.raw(text.as_bytes())?;
             Ok(Exit::Ok)

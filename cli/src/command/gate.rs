@@ -17,6 +17,7 @@ use quorate_node::gate::{
     Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
 };
 use quorate_node::host::clock::Clock;
+use quorate_node::host::hold::Hold;
 use quorate_node::host::launch::Launch;
 use quorate_node::systems;
 use quorate_node::systems::system_file::{FileStart, StartRefused};
@@ -113,7 +114,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let mut gate =
         Gate::of(&config, Clock::system()).map_err(|error| Failure::config(chain(&error)))?;
-    let invalid = |why| Failure::config(why);
+    let invalid = Failure::config;
     let file = gate.file_start(&config).map_err(invalid)?;
     if args.moved_data {
         return file.map_or(Ok(Exit::Ok), |file| block_on(print_moved_data(&file, env)));
@@ -188,7 +189,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
 
 async fn print_moved_data(file: &FileStart, env: &Env) -> CommandResult {
     let moved = file.moved_data().await;
-    let moved = moved.map_err(|why| Failure::config(why))?;
+    let moved = moved.map_err(Failure::config)?;
     env.printer.raw(moved.unwrap_or_default().as_os_str().as_encoded_bytes())?;
     Ok(Exit::Ok)
 }
@@ -387,6 +388,26 @@ fn closed(why: &str, words: &str) -> Failure {
     Failure::local(LocalReason::GateClosed, words).with("why", why)
 }
 
+/// Describes a hold. `None` stands for one whose file is damaged.
+fn held(hold: Option<&Hold>, words: &str, config: &Config) -> Failure {
+    let command = |words| shell::quorate(words).option("--config", config.file.display());
+    let Some(hold) = hold else {
+        let hold = command("agent hold").option("--reason", "damaged hold");
+        let release = command("agent release").flag("--wait");
+        return closed("held", words).help(format!(
+            "do not delete the file; with the agent running, renew the hold and end it: {hold} && {release}"
+        ));
+    };
+    let failure =
+        closed("held", words).with("since", hold.since.utc()).with("digest", hold.digest());
+    if hold.is_for_start() {
+        return failure.help(
+            "its agent ends this hold when the cluster's start is over; see `quorate status`",
+        );
+    }
+    failure.help(command("agent release"))
+}
+
 fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
     let readmit = way_back(config);
@@ -465,25 +486,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::AgentFailed { .. } => {
             closed("agent", &words).help("check the agent's log and its disk")
         }
-        Refusal::Held { hold: None, .. } => {
-            let hold = shell::quorate("agent hold").option("--config", config.file.display());
-            let hold = hold.option("--reason", "damaged hold");
-            let release = shell::quorate("agent release").option("--config", config.file.display());
-            let release = release.flag("--wait");
-            closed("held", &words).help(format!(
-                "do not delete the file; with the agent running, renew the hold and end it: \
-                 {hold} && {release}"
-            ))
-        }
-        Refusal::Held { hold: Some(hold), .. } => {
-            let failure = closed("held", &words)
-                .with("since", hold.since.utc())
-                .with("digest", hold.digest());
-            if hold.is_for_start() {
-                return failure.help("its agent ends this hold when the cluster's start is over; see `quorate status`");
-            }
-            failure.help(shell::quorate("agent release").option("--config", config.file.display()))
-        }
+        Refusal::Held { hold, .. } => held(hold.as_deref(), &words, config),
         Refusal::Reserved { token, .. } if !has_action() => {
             let words = format!(
                 "decision {token} named {member} the survivor and ended without starting it: only a \

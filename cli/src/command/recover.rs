@@ -215,12 +215,13 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
 }
 
 fn collect(args: CollectArgs, env: &Env) -> CommandResult {
-    let mut request = Collect::default();
-    request.config = args.config;
-    request.agent_configs = args.agent_config;
-    request.heads = args.head;
-    request.source = args.from;
-    request.out = Some(args.out.clone());
+    let request = Collect {
+        config: args.config,
+        agent_configs: args.agent_config,
+        heads: args.head,
+        source: args.from,
+        out: Some(args.out.clone()),
+    };
     let result = incarnation::collect(&request)?;
     let next = shell::quorate("recover plan").argument(args.out.display());
     let next = next.option("--out", "recovery.plan").flag("--sign");

@@ -198,8 +198,10 @@ mod tests {
 
     #[test]
     fn a_collection_gives_the_addresses_of_its_agents() {
-        let mut collection = quorate_ops::incarnation::Collection::default();
-        collection.coordinator = 2;
+        let mut collection = quorate_ops::incarnation::Collection {
+            coordinator: 2,
+            ..quorate_ops::incarnation::Collection::default()
+        };
         for (id, listen) in
             [("n1", "192.0.2.1:7710"), ("n2", "0.0.0.0:7711"), ("n=3", "192.0.2.3:7712")]
         {

@@ -67,12 +67,13 @@ impl View for RestoreView {
 }
 
 pub(crate) fn run(args: RestoreArgs, env: &Env) -> CommandResult {
-    let mut request = Restore::default();
-    request.backup = args.file;
-    request.config = args.config;
-    request.pinned = pinned(args.charter, env)?;
-    request.agent_configs = args.agent_config;
-    request.out = args.out;
+    let request = Restore {
+        backup: args.file,
+        config: args.config,
+        pinned: pinned(args.charter, env)?,
+        agent_configs: args.agent_config,
+        out: args.out,
+    };
     let restored = backup::restore(&request, &mut progress(env.printer))?;
     let renew = restored.missing.first().map(|path| {
         let renew = shell::quorate("tls renew").argument(file::parent(path).display());

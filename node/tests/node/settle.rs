@@ -199,9 +199,7 @@ fn an_agent_pinned_to_a_newer_charter_follows_the_restored_log_and_keeps_its_reg
 }
 
 fn ended() -> Accounts {
-    let mut accounts = Accounts::default();
-    accounts.has_ended = true;
-    accounts
+    Accounts { has_ended: true, ..Accounts::default() }
 }
 
 #[test]

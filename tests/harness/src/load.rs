@@ -4,6 +4,8 @@
 //! busy, and five of those only slow each other down. So a test starts its deployment when the processors
 //! have room, which takes no longer: while they have none, they are working.
 
+#![expect(clippy::disallowed_types, reason = "test threads queue here, and share no task")]
+
 use std::cell::OnceCell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};

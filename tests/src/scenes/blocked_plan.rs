@@ -62,9 +62,11 @@ fn plan(world: &World, older: &str) -> IncarnationPlan {
         observed: world.now,
         fact: vec![fact.parse().expect("a fact")],
     });
-    let mut collection = Collection::default();
-    collection.coordinator = 1;
-    collection.key = world.coordinators[0].vkey().to_string();
+    let mut collection = Collection {
+        coordinator: 1,
+        key: world.coordinators[0].vkey().to_string(),
+        ..Collection::default()
+    };
     collection.suspension = Nonce::from_bytes([1; 16]).to_string();
     collection.roster_reports = vec![String::from_utf8(report.to_bytes()).expect("a note")];
     let mut file = tempfile::NamedTempFile::new().expect("a file");
@@ -77,8 +79,7 @@ fn plan(world: &World, older: &str) -> IncarnationPlan {
     file.write_all(&world.head(2, world.now)).expect("a file");
 
     let mut plan = incarnation::plan(&[file.path().to_owned()], "lost", None).expect("a plan");
-    let mut choices = Declare::default();
-    choices.survivor = "n5".parse().ok();
+    let choices = Declare { survivor: "n5".parse().ok(), ..Declare::default() };
     let proposer = || Ok(note_signer("operator", "ana").vkey().name().clone());
     incarnation::declare(&mut plan, &choices, "lost", proposer).expect("a declaration");
     plan

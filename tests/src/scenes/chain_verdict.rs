@@ -126,9 +126,7 @@ impl Adapter for FakeChain {
     }
 
     fn roles(&self) -> Roles<'_> {
-        let mut roles = Roles::default();
-        roles.chain = Some(self);
-        roles
+        Roles { chain: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

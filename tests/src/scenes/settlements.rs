@@ -59,8 +59,7 @@ fn choose_n3(world: &mut World) {
 
 /// Restores `world`, and settles it with `agent`.
 fn restore(world: &mut World, agent: &Trust) {
-    let mut accounts = Accounts::default();
-    accounts.has_ended = true;
+    let accounts = Accounts { has_ended: true, ..Accounts::default() };
     let draft = world.draft(&[("an agent", agent)], accounts);
     world.restore(2);
     world.settle(&draft.settlement);

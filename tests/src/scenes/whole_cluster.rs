@@ -221,10 +221,7 @@ impl Adapter for ClaimsSuccess {
     }
 
     fn roles(&self) -> Roles<'_> {
-        let mut roles = Roles::default();
-        roles.reader = Some(self);
-        roles.starts = Some(self);
-        roles
+        Roles { reader: Some(self), starts: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

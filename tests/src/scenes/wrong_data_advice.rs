@@ -43,8 +43,7 @@ fn cluster(disks: [(&str, u64); 3], serve: bool) -> ClusterState {
         member.set_health(if serve { MemberState::Up } else { MemberState::Down });
         status.members.push(member);
     }
-    let mut system = System::default();
-    system.rejoins = true;
+    let system = System { rejoins: true, ..System::default() };
     ClusterState::new(Answers::new(status, readings, system)).expect("valid names")
 }
 

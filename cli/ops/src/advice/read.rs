@@ -116,17 +116,16 @@ pub(crate) async fn log(session: &Session, cluster: &ClusterId) -> Result<Verifi
 /// Returns the ways of recovery of the system that `adapter` guards.
 pub fn system(adapter: &str) -> System {
     let (profile, declaration) = (systems::profile(adapter), systems::declaration(adapter));
-    let mut system = System::default();
-    system.rejoins = declaration.is_some();
-    system.reseats = declaration.is_some_and(|it| it.reseats());
-    system.keeps_old_data = adapter == systems::system_file::NAME;
-    system.reads_on_request = adapter == systems::system_file::NAME;
-    system.relists = adapter == systems::system_file::NAME;
-    system.fails_over =
-        profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over());
-    system.is_chain = profile.is_some_and(|profile| profile.is_chain);
-    system.start_advice = profile.and_then(|profile| profile.start_advice);
-    system
+    System {
+        rejoins: declaration.is_some(),
+        reseats: declaration.is_some_and(|it| it.reseats()),
+        keeps_old_data: adapter == systems::system_file::NAME,
+        reads_on_request: adapter == systems::system_file::NAME,
+        relists: adapter == systems::system_file::NAME,
+        fails_over: profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over()),
+        is_chain: profile.is_some_and(|profile| profile.is_chain),
+        start_advice: profile.and_then(|profile| profile.start_advice),
+    }
 }
 
 fn classify(answers: Answers) -> Result<ClusterState, Failure> {

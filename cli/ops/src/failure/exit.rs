@@ -65,6 +65,7 @@ impl Exit {
         Exit::Terminated,
     ];
 
+    /// Returns the process's exit code.
     pub const fn code(self) -> u8 {
         self as u8
     }

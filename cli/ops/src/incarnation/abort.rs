@@ -57,8 +57,7 @@ pub fn release(
     survivor_destroyed: bool,
     charter: &Charter,
 ) -> Result<Release, Failure> {
-    let mut release = Release::default();
-    release.survivor_destroyed = survivor_destroyed;
+    let mut release = Release { survivor_destroyed, ..Release::default() };
     for path in aborts {
         let invalid = |why: &str| {
             Failure::unverified(format!("{}: {why}", path.display()))

@@ -439,11 +439,6 @@ impl Bundle {
         self.overrides.sign(signer)
     }
 
-    /// Returns the number of approvals.
-    pub(crate) fn approvals(&self) -> usize {
-        self.ballot.approvals()
-    }
-
     /// Adds the approvals of another copy. A bundle that was just built yields to an earlier one
     /// that asks the same, overrides no less and is still valid, so that repeating a command loses
     /// no approval.

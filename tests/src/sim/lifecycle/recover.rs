@@ -109,8 +109,7 @@ impl Operators {
         survivors.retain(|id| *id == first || world.one_in(2));
         let name = backup.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let files = self.collect(&survivors, Some(backup), None)?;
-        let mut release = Release::default();
-        release.survivor_destroyed = true;
+        let release = Release { survivor_destroyed: true, ..Release::default() };
 
         let log = incarnation::Log::read(&files[0]).map_err(text)?.export.history;
         // Gates ask only the agents that the restored charter names.
@@ -172,8 +171,8 @@ impl Operators {
     ) -> Step<Vec<PathBuf>> {
         let collect = |id: &u64| {
             let out = file(&self.world, &format!("{id}.collection"));
-            let mut request = Collect::default();
-            request.config = self.world.stage.genesis.config_path(*id);
+            let mut request =
+                Collect { config: self.world.stage.genesis.config_path(*id), ..Collect::default() };
             request.heads.extend(witness.map(|host| GateState::path(&host.agent_folder())));
             (request.source, request.out) = (source.clone(), Some(out.clone()));
             incarnation::collect(&request).map_err(|why| format!("collect: {}", why.message))?;
@@ -231,10 +230,11 @@ impl Operators {
         }
         let first = &world.stage.genesis.charter.statement;
         let mut plan = incarnation::plan(files, "coordinators were lost", Some(first))?;
-        let mut known = Known::default();
-        known.survey = survey(heard);
-        known.pinned = world.one_in(2).then(|| self.charter.borrow().clone());
-        known.incarnation = plan.highest_signed(&signers[0].1, release)?;
+        let known = Known {
+            survey: survey(heard),
+            pinned: world.one_in(2).then(|| self.charter.borrow().clone()),
+            incarnation: plan.highest_signed(&signers[0].1, release)?,
+        };
         plan.settle(files, &known)?;
         signers.iter().try_for_each(|(signer, guard)| plan.sign(signer, guard, release))?;
         Ok(plan)

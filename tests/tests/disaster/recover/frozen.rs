@@ -108,8 +108,7 @@ fn a_plan_must_keep_a_rotated_operator_key_and_show_it_to_signers() {
     let dropped = plan.check_pinned(&pinned).unwrap_err();
     assert!(dropped.message.contains("lacks changes"), "{}", dropped.message);
 
-    let mut known = Known::default();
-    known.pinned = Some(pinned.clone());
+    let known = Known { pinned: Some(pinned.clone()), ..Known::default() };
     plan.settle(&files, &known).unwrap();
     assert_eq!(plan.check_pinned(&pinned).unwrap(), [""; 0]);
     plan.check_unread(Some(&pinned)).unwrap();
@@ -127,15 +126,17 @@ fn plan_with_n3_moved() -> IncarnationPlan {
     let key = NoteSigner::new(old.key.name().clone(), quorate_world::agent_secret("new"));
     pinned.agent[2].key = key.vkey().clone();
     pinned.remove_host(3);
-    let mut known = Known::default();
-    known.pinned = Some(amendment::finish(&pinned).expect("a charter"));
+    let known =
+        Known { pinned: Some(amendment::finish(&pinned).expect("a charter")), ..Known::default() };
     plan.settle(&files, &known).expect("a settlement");
     plan
 }
 
 fn declare(plan: &mut IncarnationPlan, survivor: Option<&str>) {
-    let mut choices = Declare::default();
-    choices.survivor = survivor.map(|it| it.parse().expect("a member"));
+    let choices = Declare {
+        survivor: survivor.map(|it| it.parse().expect("a member")),
+        ..Declare::default()
+    };
     let ana = || Ok("example.org/prod/operator/ana".parse().expect("a name"));
     incarnation::declare(plan, &choices, "quorum lost", ana).expect("a declaration");
 }

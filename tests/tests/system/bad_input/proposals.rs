@@ -47,21 +47,13 @@ async fn a_proposal_that_could_never_be_decided_is_not_opened() {
     let mut site = Site::begin().await;
     let other = site.operators[1].name.clone();
     let not_yours = refusal("NOT_YOURS", Code::PermissionDenied, 8, &["owner"]);
+    let long = format!("\nreason {}", "a".repeat(Sentence::REASON_BYTES_MAX));
     let rows: Vec<(&str, Vec<u8>, Delta, Refusal)> = vec![
         ("no text", Vec::new(), Delta::Untouched, CANONICAL),
         ("text past the limit", vec![b'a'; Proposal::BYTES_MAX + 1], Delta::Untouched, MALFORMED),
         (
             "a reason past its limit",
-            replaced(
-                &site,
-                "
-reason ",
-                &format!(
-                    "
-reason {}",
-                    "a".repeat(Sentence::REASON_BYTES_MAX)
-                ),
-            ),
+            replaced(&site, "\nreason ", &long),
             Delta::Untouched,
             MALFORMED,
         ),
