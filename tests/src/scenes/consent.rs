@@ -77,13 +77,12 @@ fn decide(replicas: &mut Replicas, draft: &Draft<'_>, voters: &[&str]) {
     assert!(is_decided, "{} {} is not decided", draft.kind, draft.target);
 }
 
-/// An amendment moves an operator of the second party into the first, and that operator approves.
+/// An amendment gives the first party's member to the second, whose operator then approves as its owner.
 fn restart_by_planted_operator(replicas: &mut Replicas) {
     let (genesis, planted) = (&replicas.genesis, "o2-2");
     let mut next = genesis.successor.clone().expect("a second charter").statement;
-    let key = genesis.signers[planted].vkey();
-    for line in next.operator.iter_mut().filter(|line| line.key == *key) {
-        line.domain = Some(cast::name(1));
+    for line in next.member.iter_mut().filter(|line| line.member.as_str() == "n1") {
+        line.domain = Some(cast::name(2));
     }
     let next = Charter::parse(&next.text()).expect("a valid charter");
     let lines = OTHERS.iter().map(|label| genesis.signers[*label].sign(&next)).collect();

@@ -145,16 +145,21 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
         std::fs::write(&plan, text).unwrap();
         binary::run(&[&["recover"], words, &["--key", &key, "-o", "json"]].concat(), None)
     };
+    // A new plan raises the rules, so it is another plan and must not replace the signed one.
+    let refused = run(&frozen, &["plan", &collection, "--out", &plan]);
+    assert!(manual::transcript(&refused).contains("FILE_EXISTS"), "{refused:?}");
+    assert_eq!(std::fs::read_to_string(&plan).unwrap(), frozen);
+
+    let again = format!("{plan}.again");
     let replan = |more: &[&str]| {
-        let output = run(&frozen, &[&["plan", &collection, "--out", &plan], more].concat());
+        let output = run(&frozen, &[&["plan", &collection, "--out", &again], more].concat());
         assert!(output.status.success(), "{}", manual::transcript(&output));
         serde_json::from_slice::<Value>(&output.stdout).unwrap()
     };
 
-    // Another accepted loss keeps the signed incarnation, and needs new approvals.
     let view = replan(&["--accept-loss", "9+unknown"]);
     let declaration = &view["declarations"][0];
-    assert_eq!(view["missingSignatures"], 0);
+    assert_eq!(view["missingSignatures"], 2);
     assert_eq!(view["wipeOldHosts"], false);
     assert_eq!(
         (&declaration["survivor"], &declaration["dead"]),

@@ -20,6 +20,11 @@ impl HoldRig {
         // A release waits for a newer head: seconds here, up to the charter's max-age elsewhere.
         let holds = SafetyWaits::Short { grace_ms: 2_000 };
         let mut deployment = Options { holds, ..Options::of(3) }.build();
+        // A fake, so that a declaration with the survivor n1 can be proposed.
+        let file = deployment.agents["n1"].folder.join("agent.toml");
+        let table = "\n[adapter.exec]\ncommand = ['/bin/false']\nkinds = ['declare-dead']\n";
+        let text = std::fs::read_to_string(&file).expect("agent.toml");
+        std::fs::write(&file, text + table).expect("agent.toml");
         deployment.start().await;
         for name in ["n1", "n2", "n3"] {
             deployment.member_answers(name, WITHIN).await;

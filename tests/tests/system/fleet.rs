@@ -185,8 +185,7 @@ fn init_writes_200_fully_qualified_members_and_refuses_201_by_the_limits_name() 
 async fn a_version_1_cluster_past_its_limit_raises_an_alarm_until_its_upgrade() {
     let mut deployment = counted(Version::V1);
     refound(&mut deployment, |charter| grow(charter, "chain", 17));
-    deployment.start_coordinators();
-    deployment.certified(1).await;
+    deployment.start().await;
     let status = |deployment: &Deployment| {
         String::from_utf8(deployment.quorate("o1", &["status"]).stdout).expect("a text")
     };
@@ -194,12 +193,16 @@ async fn a_version_1_cluster_past_its_limit_raises_an_alarm_until_its_upgrade() 
     for words in ["charter-limit", "chain has 17 members", "quorate upgrade"] {
         assert!(shown.contains(words), "{shown}");
     }
-    let agents = deployment.charter.statement.agent.iter().map(|line| &line.member);
-    let lost = Vec::from_iter(agents.map(|member| format!("agent/{member}"))).join(",");
+    let lost = Vec::from_iter((0..17).map(|at| format!("agent/{}", host("chain", at)))).join(",");
     let upgrade = ["upgrade", "--lost", &lost, &format!("--confirm={}", deployment.network)];
     for operator in ["o1", "o2"] {
-        let has_signed = || deployment.quorate(operator, &upgrade).status.success();
-        wait::until_true("a signature", WITHIN, has_signed).await;
+        let mut said = String::new();
+        let signed = wait::until_or(WITHIN, async || {
+            let output = deployment.quorate(operator, &upgrade);
+            said = quorate_tests::manual::transcript(&output);
+            output.status.success().then_some(())
+        });
+        assert!(signed.await.is_some(), "{said}");
     }
     assert!(!status(&deployment).contains("charter-limit"));
 }

@@ -26,6 +26,7 @@ const FRESH: u64 = 2;
 
 #[test]
 fn no_scene_breaks_a_guarantee() {
+    quorate_harness::load::wait_for_room();
     let first = Seed::of_this_run("scenes").number() >> 32;
     let seeds = (0..=FRESH).map(|offset| if offset == 0 { 1 } else { first + offset });
     // One thread would still be playing minutes after all other tests have ended.

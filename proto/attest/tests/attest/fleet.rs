@@ -153,7 +153,7 @@ fn version_1_keeps_its_bytes_and_a_cluster_that_is_too_large_may_stay_but_not_gr
         charter
     };
     let refused = Charter::parse(&with(200).text()).unwrap_err().to_string();
-    assert!(refused.contains("`charter-bytes` is 40000 ") && refused.contains("--upgrade"));
+    assert!(refused.contains("`charter-bytes` is 40000 ") && refused.contains("quorate upgrade"));
     assert!(with(16).excesses().is_empty());
     assert_eq!(Charter::parse(&with(20).text()).unwrap().excesses().len(), 1);
     assert!(with(20).check_growth(&with(20)).is_ok() && with(18).check_growth(&with(20)).is_ok());

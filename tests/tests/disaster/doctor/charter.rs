@@ -95,7 +95,7 @@ fn names_and_durations_become_the_charters_lines() {
 fn every_listed_value_is_accepted_back_under_both_rules_versions() {
     let files = Files::new();
     files.copy_released_charter();
-    for (file, version) in [("@prod/charter.leaf", json!("4")), ("@released.leaf", Value::Null)] {
+    for (file, version) in [("@prod/charter.leaf", json!("5")), ("@released.leaf", Value::Null)] {
         let listed = files.json(&format!("charter settings --file {file}"));
         let settings = items(&listed["settings"]);
         assert_eq!((&settings[0]["name"], &settings[0]["value"]), (&json!("version"), &version));
@@ -154,7 +154,7 @@ fn a_change_that_blocks_or_delays_a_recovery_is_warned_of() {
     };
     for (assignments, warning) in [
         ("kv/gate=open", "kv can never be declared dead"),
-        ("irreversible.share=3/4", "recovering kv from one survivor needs all 3 operators"),
+        ("irreversible.min-approvals=3", "recovering kv from one survivor needs all 3 operators"),
         ("irreversible.min-operators=3", "needs all 3 operators"),
         ("charter.min-approvals=3", "losing one operator blocks every change of the charter"),
         ("max-age=2m", "waits 3m4s in kv, longer than its recovery time target of 3m"),

@@ -229,7 +229,8 @@ async fn a_fenced_member_is_refused_with_code_7_and_the_readmit_command() {
     let mut old = world_of_today();
     old.now = old.now.saturating_sub(Span::from_secs(3_600));
     let stale = Agent::new(&old, "n1").serve().await;
-    let error = stale.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");
+    // With a command, this gate would wait for a fresh head.
+    let error = stale.gate(&["-o", "json"], &[]).await.refused(7, "GATE_CLOSED");
     assert_eq!(error["metadata"]["why"], "stale");
     let missing = RunOutput::of(&["gate", "--config", "/none/agent.toml"].map(str::to_owned));
     assert_eq!(missing.code, Some(2));

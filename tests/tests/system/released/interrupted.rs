@@ -110,6 +110,7 @@ async fn the_files_of_each_release_and_rules_version_open_whole() {
         ("released-3", Version::V3),
         ("version-4", Version::V4),
         ("released-4", Version::V4),
+        ("version-5", Version::V5),
     ] {
         assert_opens_whole(name, rules).await;
     }
