@@ -151,7 +151,7 @@ pub(crate) fn operators_to_declare(charter: &Charter, cluster: &ClusterId) -> Op
 }
 
 fn declaration(charter: &Charter, cluster: &ClusterId) -> Option<Risk> {
-    let lower = "lower irreversible.share, .min-approvals or .min-operators, or add an operator";
+    let lower = "lower irreversible.min-approvals or .min-operators, or add an operator";
     if !charter.fails_closed(cluster) {
         let message = format!("{cluster} can never be declared dead, because its gates fail open");
         return Some(risk(RiskKind::Unreachable, message, format!("set {cluster}/gate=closed")));

@@ -157,3 +157,18 @@ fn the_log_refuses_a_mixture_that_is_smaller_than_both_ways() {
     assert!(matches!(refused, LeafRefused::TooFewApprovals { have: 1, need: 2, .. }), "{refused}");
     world.append(&Leaf::Decision(world.decision(&proposal, &OPERATORS[..2]))).unwrap();
 }
+
+#[test]
+fn a_minority_of_the_operators_decides_a_local_action_only_beside_an_agent() {
+    let approving = |count: usize, of: usize| -> Vec<_> {
+        (0..of).map(|at| (at < count).then_some(VoteChoice::Approve)).collect()
+    };
+    for (operators, agents, is_won) in [(3, 0, false), (4, 0, true), (1, 1, true), (0, 1, false)] {
+        let poll =
+            Poll { full: approving(operators, 7), vote_only: vec![], agents: approving(agents, 3) };
+        let (proposal, none) = (World::new().proposal(Kind::CleanDisk), BTreeSet::new());
+        let electorate = Electorate::of_proposal(&poll.charter(), &proposal, Silenced::NOBODY);
+        let tally = electorate.unwrap().tally(&poll.who(VoteChoice::Approve), &none, &none);
+        assert_eq!(tally.is_won(), is_won, "{operators} operators and {agents} agents");
+    }
+}

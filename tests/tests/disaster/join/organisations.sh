@@ -14,7 +14,8 @@ ask spare --coordinator "$(at 12)"
 says 'one team without parties, because the request for coordinator at [^ ]* has no operator' found hosts spare.request
 has_no_parties hosts
 ask bot --validator bot --vote-only
-says 'one team without parties, because the request for operator bot' found voter bot.request
+refused 'only votes names no party' found voter bot.request
+says 'one team without parties, because --one-team' found voter bot.request --one-team
 has_no_parties voter
 ask named --party named --operator named
 refused 'leave out --one-team' found p named.request --one-team

@@ -33,6 +33,15 @@ pub(super) fn are_founded(
             .help("make it again with --party NAME")),
         };
     }
+    // A key that only votes must not turn several organisations into one team unnoticed.
+    let (owners, others): (Vec<_>, Vec<_>) =
+        requests.iter().partition(|it| own_party(it).is_some());
+    let is_voter = |it: &&Request| it.agent.is_none() && it.coordinator.is_none();
+    if !is_one_team && owners.len() > 1 && !others.is_empty() && others.iter().all(is_voter) {
+        return Err(Failure::usage("a request for a key that only votes names no party").help(
+            "found without it, and let it join afterwards with --party NAME; or add --one-team",
+        ));
+    }
     let why = if is_one_team {
         "--one-team says so".to_owned()
     } else if let Some(request) = requests.iter().find(|it| own_party(it).is_none()) {

@@ -45,8 +45,11 @@ impl Electorate {
         } else {
             self.majority_of(keys)
         };
-        // A local action loses nothing, so a person may stand in for an agent that is lost.
-        let may_mix = self.class == Class::Local || mutant::is("agents-and-people-add-up");
+        // In a local action a person may stand in for a lost agent. A minority of the people must not
+        // stand in for all of them.
+        let has_ground = agents.approving > 0 || majority <= self.need;
+        let may_mix =
+            self.class == Class::Local && has_ground || mutant::is("agents-and-people-add-up");
         let measuring = if may_mix && self.voices > 0 { agents + people } else { agents };
         let operators_need =
             if mutant::is("operators-not-needed") { 0 } else { self.policy.operators };
