@@ -31,7 +31,8 @@ quorate system arm "${KEYS[@]}"
 eventually exits 0 quorate status --check
 
 quorate agent hold --config "$(config 3)" --reason 'new disk' --wait
-eventually status_says 'n3 .* stopped'
+# The verdict can trail the table of members by a moment.
+eventually status_says 'kv is degraded: it runs with 2 of 3 members: n3 is stopped'
 quorate agent release --config "$(config 3)" --wait
 eventually start_member 3
 eventually exits 0 quorate status --check
