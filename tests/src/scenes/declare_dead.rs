@@ -2,6 +2,7 @@
 //! log allows (*floor*, *authority*, *one-survivor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::declaration::Declaration;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -33,6 +34,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     the_dead_vote(&mut replicas);
     // The one who lives on would start alone once more, beside itself.
     let again = declare(&mut replicas, "n1", &["n4", "n5"], &["n2", "n3"]);
+    let mut broken = Vec::from_iter(unblocked(&replicas, &again));
     replicas.put_to_vote(&again, &everybody());
     replicas.live(Span::from_secs(10));
     // It would be allowed once a member has rejoined.
@@ -54,9 +56,20 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut params = params("n2", &[], &["n1", "n3", "n4", "n5"]);
     params.push("accept-loss unknown".to_owned());
     let second = replicas.declaration("n2", &params, Span::from_secs(150));
+    broken.extend(unblocked(&replicas, &second));
     replicas.put_to_vote(&second, &everybody());
     replicas.live(Span::from_secs(30));
-    replicas.into_violations()
+    broken.extend(replicas.into_violations());
+    broken
+}
+
+/// An honest state machine has further checks that refuse these declarations. Against a Byzantine one,
+/// only the validation of the log does, so that is asked directly.
+fn unblocked(replicas: &Replicas, proposal: &Proposal) -> Option<String> {
+    let history = replicas.machine().state().ledger().expect("a log").history();
+    let next = Declaration::of(history.charter(), proposal).ok().flatten().expect("a declaration");
+    let is_allowed = history.blocking_survivor(proposal, &next).is_none();
+    is_allowed.then(|| format!("one-survivor: the log lets {} start alone too", next.survivor))
 }
 
 fn everybody() -> Vec<&'static str> {
