@@ -83,11 +83,13 @@ fn the_rust_example_votes_and_verifies_while_the_leader_is_killed() {
     let mut command = isolated(env!("CARGO_BIN_EXE_example-validator"));
     command.arg(folder).args(["restart", "member:n1"]);
     let _validator = Daemon::spawn(&mut command, &log).expect("the example starts");
-    prints(&log, &[&format!("approved {id}: 1 of 2")]);
+    prints(&log, &[&format!("approved {id}: 1 of 3")]);
 
     site.deployment.restart_coordinator(leader);
     site.kill_leader();
-    eventually(|| site.try_run(&format!("vote approve {id} --context ben")));
+    for operator in ["ben", "chen"] {
+        eventually(|| site.try_run(&format!("vote approve {id} --context {operator}")));
+    }
     prints(&log, &[&format!("verified decision 1.1 on {id}")]);
 }
 
