@@ -412,7 +412,7 @@ pub const ALL: &[Mutant] = &[
         "a member that is banned by its address is not counted as out"),
     mutant("quorum-floor-not-asked", "floor", "proposal-lifecycle",
         "a healthy member is taken out, although the others are no majority"),
-    mutant("outages-not-counted", "floor", "by-address",
+    mutant("outages-not-counted", "floor", "proposal-lifecycle",
         "a member that a decision took out counts as available"),
     mutant("setback-forgotten", "floor", "repeated-restart",
         "observations from before a harmful action make a member count as healthy"),

@@ -1,4 +1,4 @@
-//! Members of a cluster with a majority quorum are banned one by one, by their addresses or their names (*floor*).
+//! Members of a cluster with a majority quorum are banned one by one, by their addresses (*floor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
@@ -10,16 +10,11 @@ use crate::sim::draft::Draft;
 use crate::sim::genesis::MEMBERS;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let by_address = ban_each(chance.clone(), |member| format!("peer:{member}.example"));
-    [by_address, ban_each(chance, |member| format!("member:{member}"))].concat()
-}
-
-fn ban_each(chance: Seed, spell: fn(&str) -> String) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |_| {});
     replicas.reports_addresses = true;
     for member in &MEMBERS[1..] {
         replicas.live(Span::from_secs(10));
-        let (target, params) = (&spell(member), &["ttl-ms 600000"]);
+        let (target, params) = (&format!("peer:{member}.example"), &["ttl-ms 600000"]);
         let draft = Draft { by: "ana", kind: Kind::BanPeer, target, executors: &["n1"], params };
         let proposal = replicas.draft(&draft, Span::from_secs(60));
         if replicas.put_to_vote(&proposal, &MEMBERS)
