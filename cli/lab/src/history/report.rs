@@ -73,7 +73,7 @@ pub struct Entry {
     /// The time that it took.
     pub duration_ms: u64,
     pub(super) events: Vec<&'static str>,
-    /// What it left out.
+    /// The checks that the history left out.
     #[serde(flatten)]
     pub gaps: Gaps,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -178,7 +178,7 @@ pub struct Report {
     pub totals: Totals,
     /// Each check or history.
     pub results: Vec<Entry>,
-    /// What the run says nothing about.
+    /// The situations that the run does not cover.
     pub not_covered: Vec<String>,
     /// For random histories, the number in which each kind of event happened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

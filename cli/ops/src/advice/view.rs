@@ -64,7 +64,7 @@ pub struct Condition {
     /// The cause in a sentence.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detail: Option<String>,
-    /// What to do about the cause.
+    /// The cure for the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cure: Option<String>,
     /// The command that does so.

@@ -31,7 +31,7 @@ pub struct Review {
     pub changes: Vec<Change>,
     /// The clusters whose wait from a declaration's approval to the survivor's start changes.
     pub recovery_waits: Vec<Change>,
-    /// What a higher rules version changes.
+    /// The changes that a higher rules version brings.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rules: Vec<String>,
     /// The risks that the new charter has and the old one has not.

@@ -18,7 +18,7 @@ pub struct Submission {
     pub dry_run: bool,
     /// The id that makes a repetition safe.
     pub request_id: Option<String>,
-    /// What must hold when it arrives.
+    /// The conditions that must hold when the submission arrives.
     pub expect: Expectations,
     /// The limits that the operator has set.
     pub limits: Limits,

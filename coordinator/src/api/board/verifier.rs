@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, watch};
 /// of the page shows the result.
 const WAIT: Duration = Duration::from_millis(500);
 
-/// What this host has found out about one decision.
+/// The result of this host's verification of one decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The board has no verifier.
