@@ -1,7 +1,8 @@
 //! The amendment to the newest rules, and the daemons that hold it back.
 
 use quorate_attest::charter::{Charter, VERSION_RULE, Version};
-use quorate_attest::id::KeyName;
+use quorate_attest::id::{ClusterId, KeyName};
+use quorate_attest::preflight::Loss;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, Fact, GetStatusRequest, GetStatusResponse};
@@ -135,7 +136,8 @@ pub fn check_ready(lagging: &[Lagging], lost: &[String]) -> Result<(), Failure> 
         .help(steps.join("; ")))
 }
 
-/// Drafts the amendment of `old` to the newest rules, without the `lost` daemons. It depends on nothing
+/// Drafts the amendment of `old` to the newest rules, without the `lost` daemons. An automatic failover
+/// of the `lossy` clusters keeps its right to an unknown loss. The draft depends on nothing
 /// else, so every operator derives the same text and need not trust another's draft.
 ///
 /// A lost agent leaves the charter, and its member stays. A lost coordinator stays until it is replaced,
@@ -143,9 +145,16 @@ pub fn check_ready(lagging: &[Lagging], lost: &[String]) -> Result<(), Failure> 
 ///
 /// # Errors
 /// The result is no valid charter.
-pub fn draft(old: &Charter, lost: &[Lagging]) -> Result<Charter, Failure> {
+pub fn draft(old: &Charter, lost: &[Lagging], lossy: &[ClusterId]) -> Result<Charter, Failure> {
     let mut next = amendment::next(old)?;
     next.set_version(Version::LATEST);
+    for cluster in lossy {
+        if old.cluster(cluster).is_none() {
+            return Err(Failure::usage(format!("the charter has no cluster {cluster}"))
+                .help("`quorate status` lists the clusters"));
+        }
+        next.set_failover_loss(cluster, Loss::UNKNOWN);
+    }
     next.agent.retain(|line| lost.iter().all(|it| it.key != *line.key.name()));
     let coordinators = lost.iter().filter_map(|it| old.node_id(&it.key));
     next.set_upgrade_without(&Vec::from_iter(coordinators));
@@ -182,9 +191,20 @@ mod tests {
                 all.iter().find(|it| it.name == name).unwrap().value.clone().unwrap()
             })
         };
-        assert_eq!(waits(&draft(&old, &[]).unwrap()), ["1m", "20m", "1m", "1m", "1m"]);
+        assert_eq!(waits(&draft(&old, &[], &[]).unwrap()), ["1m", "20m", "1m", "1m", "1m"]);
         old.set_version(Version::OLDEST_DECIDING);
-        assert_eq!(waits(&draft(&old, &[]).unwrap()), waits(&old));
+        assert_eq!(waits(&draft(&old, &[], &[]).unwrap()), waits(&old));
+    }
+
+    #[test]
+    fn an_automatic_failover_keeps_its_unknown_loss_only_on_request() {
+        let old = first_release();
+        let cluster = old.cluster[0].name.clone();
+        let loss = |lossy: &[ClusterId]| draft(&old, &[], lossy).unwrap().failover_loss(&cluster);
+        assert_eq!(old.failover_loss(&cluster), Loss::UNKNOWN);
+        assert_eq!(loss(&[]), Loss::NONE);
+        assert_eq!(loss(std::slice::from_ref(&cluster)), Loss::UNKNOWN);
+        draft(&old, &[], &["misspelt".parse().unwrap()]).unwrap_err();
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::shell;
 use quorate_attest::vote::VoteChoice;
@@ -79,6 +80,10 @@ pub(crate) struct ApproveArgs {
     /// The pinned playbook [default: a shipped one, or a copy beside the client's configuration]
     #[arg(long, value_name = "FILE")]
     playbook: Option<PathBuf>,
+    /// The most data that the step may lose: N, unknown, N+unknown, unrelated or any [default: as for
+    /// `proposal create`]
+    #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
+    accept_loss: Option<AcceptedLoss>,
     #[command(flatten)]
     proposing: Proposing,
     #[command(flatten)]
@@ -130,6 +135,7 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
         let mut submit = args.submit.signed_by(args.proposing.key);
         submit.request_id = None;
         submit.limits = Limits::of_params(&args.proposing.params)?;
+        submit.limits.accept_loss = args.accept_loss;
         let cast = vote::cast(&found.proposal_id, VoteChoice::Approve, true, &submit, env);
         return Box::pin(cast).await;
     }
@@ -154,7 +160,7 @@ async fn propose_step(
     if step.kind == Kind::DeclareDead {
         intent.declare(&Box::pin(draft::declaration(found, session)).await?, false);
     }
-    intent.params = args.proposing.params;
+    (intent.params, intent.accept_loss) = (args.proposing.params, args.accept_loss);
     let mut submit = args.submit.signed_by(args.proposing.key);
     // As with `vote approve`, a script need not confirm what can be undone.
     if !can_ask() && step.kind.class() != Class::Irreversible {

@@ -15,6 +15,7 @@ use quorate_attest::wording::{self, PERMIT_REQUEST_END};
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal};
 use quorate_node::host::ProcessConfig;
+use quorate_ops::clock;
 use quorate_ops::failure::Failure;
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::console::Console as _;
@@ -152,7 +153,7 @@ fn sign(args: SignArgs, env: &Env) -> CommandResult {
         nonce: args.nonce,
     };
     let guard = env.guard(&signer)?;
-    let permit = guard.sign_permit(signer.inner(), &request, state.as_ref())?;
+    let permit = guard.sign_permit(signer.inner(), &request, state.as_ref(), clock::now()?)?;
     env.printer.say(format!(
         "{} has signed a permit: {} of {} may start once without a fresh head",
         signer.name(),

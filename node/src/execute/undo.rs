@@ -2,7 +2,7 @@
 //!
 //! An undo runs outside the slot. It is armed in the commit that records `started`, restores only
 //! what the witness shows, and is idempotent. It waits while another action is in progress, and is
-//! dropped if a later decision changed its target (*single-effect*). Other agents act too, so both
+//! dropped if a later decision has replaced it (*single-effect*). Other agents act too, so both
 //! conditions are checked against the verified log as well as the journal. Because this agent may
 //! be partitioned, enough coordinators must confirm each time that the log has nothing newer. A
 //! decision certified after their answer can run concurrently with the undo.
@@ -122,10 +122,11 @@ fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) ->
         (Some(_) | None, _) => entry.started.is_some(),
     };
     let changed_later = |entry: &Entry| {
-        let target = entry.prepared.as_ref().map(|prepared| &prepared.action.target);
+        let Some(Prepared { action, .. }) = &entry.prepared else { return false };
         entry.token > undo.token
             && entry.proposal != undo.proposal
-            && target == Some(&undo.prepared.action.target)
+            && action.target == undo.prepared.action.target
+            && !view.history().is_some_and(|history| history.charter().keeps_undo(action.kind))
             && entry.started.is_some()
             && did_something(entry)
     };

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
+use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::{mutant, preflight};
+use quorate_attest::remediation::Class;
 
 use crate::action::{Action, Measure, Precondition, Witness};
 use crate::adapters::Adapters;
@@ -24,13 +25,13 @@ const ASK: Duration = Duration::from_secs(3);
 pub(crate) struct Versions(BTreeMap<String, Option<String>>);
 
 impl Versions {
-    /// Asks all members, if `proposal` is one that needs a preflight.
+    /// Asks all members, if `proposal` is irreversible.
     pub(super) async fn measure(
         adapters: &Adapters,
         charter: &Charter,
         proposal: &Proposal,
     ) -> Self {
-        if !preflight::is_required(charter, proposal) {
+        if proposal.kind.class() != Class::Irreversible || !charter.is_v2() {
             return Self::default();
         }
         Self::of_cluster(adapters, charter, &proposal.cluster).await

@@ -9,7 +9,9 @@ use std::time::Duration;
 use quorate_attest::history::History;
 use quorate_attest::id::{KeyName, Nonce};
 use quorate_attest::mutant;
-use quorate_attest::offline_start::{PeerStatement, STATEMENT_LIFETIME, StartRequest};
+use quorate_attest::offline_start::{
+    PERMIT_LIFETIME, PeerStatement, STATEMENT_LIFETIME, StartRequest,
+};
 use quorate_attest::signed::Signed;
 
 use super::judge::Who;
@@ -18,10 +20,6 @@ use crate::config::Config;
 use crate::gate::grounds::{
     PeerAgents, PermitFiles, StatementReply, StatementRequest, TlsPeers, Uptime,
 };
-
-/// The time after which a new request replaces the last. A permit has no expiry of its own, and one
-/// that was signed before a declaration would otherwise start the member at any later time.
-const REQUEST_LIFETIME: Duration = Duration::from_secs(3_600);
 
 /// The refusal that statements or a permit can lift.
 #[derive(Debug)]
@@ -69,8 +67,14 @@ impl Offline {
     }
 
     pub(super) fn drop_old_request(&mut self) -> bool {
-        let is_old = self.uptime.now().is_ok_and(|now| now >= self.requested + REQUEST_LIFETIME);
-        is_old && !mutant::is("permit-request-never-expires") && self.request.take().is_some()
+        self.is_request_old() && self.request.take().is_some()
+    }
+
+    /// A permit has no expiry of its own. Its signers' guards allow a declaration of the member once this
+    /// time has passed.
+    fn is_request_old(&self) -> bool {
+        let end = self.requested + Duration::from_millis(PERMIT_LIFETIME.get());
+        self.uptime.now().is_ok_and(|now| now >= end) && !mutant::is("permit-request-never-expires")
     }
 
     /// Collects statements, and looks for a permit if some are missing.
@@ -159,6 +163,9 @@ impl Offline {
         let Some(request) = &self.request else { return Ok(None) };
         let offered = self.permits.offered(request.nonce).map_err(|why| why.to_string())?;
         let Some(permit) = offered else { return Ok(None) };
+        if self.is_request_old() {
+            return Err("its request is over an hour old; start again to request another".into());
+        }
         // The operators' guards relied on what the request says this gate knows.
         let decision = history.cluster(&request.cluster).and_then(|cluster| cluster.number);
         let knows_less = history.epoch() < request.epoch

@@ -498,7 +498,7 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
     let sign = |site: &Site, member: &str, other: Option<&str>| {
         let request = site.gate(member, &[]).request_permit().expect("a request");
         let other = other.and_then(|other| site.views[other].history());
-        match site.guard().sign_permit(&ana, &request, other) {
+        match site.guard().sign_permit(&ana, &request, other, LogTime::MIN) {
             Ok(_) => true,
             Err(GuardError::DeclaredDead { .. }) => false,
             Err(other) => panic!("{other}"),
@@ -529,6 +529,20 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
     assert!(matches!(other_verdict, Err(GuardError::SignedOtherwise { .. })));
 }
 
+#[test]
+fn a_permit_of_the_last_hour_rules_out_a_mere_attestation_that_its_member_is_stopped() {
+    let mut site = Site::new();
+    let (ana, guard) = (note_signer("operator", "ana"), site.guard());
+    let request = site.gate("n2", &[]).request_permit().expect("a request");
+    guard.sign_permit(&ana, &request, None, Clock::system().now()).expect("a permit");
+    let mut declaration = site.declaration();
+    let refused = guard.sign_vote_on(&ana, &declaration, VoteChoice::Approve);
+    assert!(matches!(refused, Err(GuardError::Permitted { .. })), "{refused:?}");
+    let of_n2 = declaration.param.iter_mut().find(|it| it.to_string() == "fenced n2 attest:off");
+    of_n2.expect("it lists n2").extra = "attest:stays-off".parse().ok();
+    guard.sign_vote_on(&ana, &declaration, VoteChoice::Approve).expect("no permit survives a boot");
+}
+
 /// A fake of a key whose holder declines every prompt.
 struct RefusingKey(VerifierKey);
 
@@ -550,7 +564,7 @@ fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
     let request = site.gate("n2", &[]).request_permit().expect("a request");
     let (declaration, guard) = (site.declaration(), site.guard());
     let vote = |key: &dyn SigningKey, verdict| guard.sign_vote_on(key, &declaration, verdict);
-    let permit = |key: &dyn SigningKey| guard.sign_permit(key, &request, None);
+    let permit = |key: &dyn SigningKey| guard.sign_permit(key, &request, None, LogTime::MIN);
 
     assert!(matches!(vote(&refusing, VoteChoice::Approve), Err(GuardError::Key(_))));
     assert!(matches!(permit(&refusing), Err(GuardError::Key(_))));
@@ -582,5 +596,5 @@ fn the_guard_stays_locked_while_a_permit_is_signed() {
     let ana = note_signer("operator", "ana").vkey().clone();
     let signer = LockCheckingKey(ana, site.directory.path().join("ana.pem.guard"));
     let request = site.gate("n2", &[]).request_permit().expect("a request");
-    assert!(site.guard().sign_permit(&signer, &request, None).is_ok());
+    assert!(site.guard().sign_permit(&signer, &request, None, LogTime::MIN).is_ok());
 }

@@ -23,6 +23,9 @@ use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word,
 /// The time for which a gate accepts statements, counted from drawing their nonce.
 pub const STATEMENT_LIFETIME: Span = Span::from_secs(10);
 
+/// The time for which a gate accepts a permit, counted from drawing its request.
+pub const PERMIT_LIFETIME: Span = Span::from_secs(3_600);
+
 /// The most ended declarations that a request names.
 const ENDED_MAX: usize = 64;
 
@@ -41,11 +44,13 @@ pub enum OfflineStartRefused {
     /// A signature is invalid, or by a key that may not sign it.
     #[error(transparent)]
     Lines(#[from] LinesRefused),
-    /// Fewer than [`PERMIT_OPERATORS`] signed.
-    #[error("{found} of {PERMIT_OPERATORS} operators have signed it")]
+    /// Too few operators signed.
+    #[error("{found} of {need} operators have signed it")]
     TooFewOperators {
         /// The number of operators who signed.
-        found: usize,
+        found: u32,
+        /// The number who must.
+        need: u32,
     },
     /// Operators of too few parties signed.
     #[error("{found} of {need} parties have signed it")]
@@ -258,8 +263,9 @@ impl Statement for StartRequest {
 /// Verifies the signatures under a permit, and returns the operators who signed.
 ///
 /// # Errors
-/// A signature is invalid or not an operator's, or fewer than [`PERMIT_OPERATORS`] signed. With
-/// parties, a quorum of them must sign.
+/// A signature is invalid or not an operator's, or too few signed. It takes [`PERMIT_OPERATORS`], or a
+/// quorum of parties. From rules version 5 it takes more than half of the operators, so that one of the
+/// signers has a part in any declaration, and that signer's guard refuses (*dead-stays-dead*).
 pub fn permit_signers(
     signed: &Signed<Override>,
     charter: &Charter,
@@ -267,13 +273,14 @@ pub fn permit_signers(
     let keys =
         signed.verify_strict(Signatures::Verify, |line| charter.full_operator_of_line(line))?;
     let names: BTreeSet<KeyName> = keys.into_iter().map(|key| key.name().clone()).collect();
-    let (found, need) =
-        (charter.count_operators(&names), charter.operators_needed(PERMIT_OPERATORS));
+    let needs_majority = charter.is_v5() && !mutant::is("minority-permits");
+    let least = if needs_majority { charter.full_majority() } else { 0 }.max(PERMIT_OPERATORS);
+    let (found, need) = (charter.count_operators(&names), charter.operators_needed(least));
     if found >= need || mutant::is("one-operator-permits") {
         Ok(names)
     } else if charter.has_parties() {
         Err(OfflineStartRefused::TooFewParties { found, need })
     } else {
-        Err(OfflineStartRefused::TooFewOperators { found: names.len() })
+        Err(OfflineStartRefused::TooFewOperators { found, need })
     }
 }

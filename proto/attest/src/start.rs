@@ -13,7 +13,7 @@ use crate::declaration::Readmission;
 use crate::id::{KeyName, MemberId};
 use crate::log_time::Span;
 use crate::mutant;
-use crate::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
+use crate::preflight::{AcceptedLoss, Loss};
 use crate::proposal::Proposal;
 use crate::remediation::{Class, Kind};
 use crate::text::words;
@@ -95,13 +95,11 @@ impl Charter {
     /// Returns the policy that applies to `proposal`: that of its class, unless it is a start that
     /// gives up no member and no data. Nothing of that is irreversible, so it needs one operator and
     /// has no veto window. From rules version 4, a restart that adopts data needs more operators,
-    /// and a readmission that gives nothing up has no veto window. From version 5, any accepted loss
-    /// needs more than half of the operators with full rights.
+    /// and a readmission that gives nothing up has no veto window. From version 5, a loss that the text
+    /// accepts needs more than half of the operators with full rights.
     pub fn policy_of(&self, proposal: &Proposal) -> Option<ClassPolicy> {
         let mut policy = self.policy(&proposal.cluster, proposal.kind.class())?;
-        let accepts_loss = proposal.params(ACCEPT_LOSS_PARAM).next().is_some()
-            && AcceptedLoss::of(proposal) != AcceptedLoss::UpTo(Loss::NONE);
-        if accepts_loss && !mutant::is("minority-accepts-a-loss") {
+        if self.needs_operators_for_loss(proposal) && !mutant::is("minority-accepts-a-loss") {
             policy = self.with_full_majority(policy);
         }
         if let Some(operators) = self.operators_to_adopt(proposal)

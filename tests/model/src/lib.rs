@@ -10,6 +10,7 @@
 //! * [`power`]: a declaration that does not wait for a host that is off, and that host's boot.
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
 //! * [`data`]: emptied, rolled-back, foreign and unreadable disks. The product does not have these rules yet.
+//! * [`loss`]: the loss of a start, a stop and a failover, and who may accept it.
 //! * [`fence`]: fence devices that say "off" of a running host.
 //! * [`watch`]: hosts without a gate, their arming and disarming, and a declaration among them.
 //! * [`relist`]: a static member list that grows back, with failed rejoins and agents that follow late.
@@ -26,6 +27,7 @@ pub mod declaration;
 pub mod fence;
 pub mod hosts;
 pub mod lifecycle;
+pub mod loss;
 pub mod parties;
 pub mod power;
 pub mod recovery;

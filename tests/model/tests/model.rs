@@ -10,6 +10,7 @@ use quorate_model::declaration::{self, Declaration};
 use quorate_model::fence::{self, Fences};
 use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
+use quorate_model::loss::{self, Losses};
 use quorate_model::parties::{self, Abuse, Obstruction, Parties};
 use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
@@ -173,6 +174,31 @@ fn removing_any_rule_for_starts_breaks_a_guarantee() {
         let writes = if guard == Guard::DeadStayOut { 3 } else { 2 };
         let model = Starts { starts: 2, writes, without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn no_action_loses_a_write_that_was_not_given_up() {
+    for (is_synchronous, has_line) in [(true, false), (false, false), (false, true)] {
+        let model = Losses { is_synchronous, has_line, without: None };
+        explore(&format!("losses-{is_synchronous}-{has_line}"), model).assert_properties();
+    }
+}
+
+#[test]
+fn removing_any_rule_for_losses_loses_a_write() {
+    use loss::Guard;
+    for (guard, has_line) in [
+        (Guard::StartAsks, false),
+        (Guard::DiskCounts, false),
+        (Guard::StopAsks, false),
+        (Guard::AutomationAcceptsNoCount, true),
+        (Guard::AutomationAcceptsNoUnknown, false),
+        (Guard::LineIsForFailover, true),
+        (Guard::MajorityAccepts, false),
+    ] {
+        let model = Losses { is_synchronous: false, has_line, without: Some(guard) };
+        assert!(breaks(model, "last-copy"), "without {guard:?} no write is lost");
     }
 }
 

@@ -13,6 +13,19 @@ use super::{Event, Guarantee};
 const DISTURBING: [&str; 6] =
     ["restart", "clean-disk", "isolate-member", "remove-member", "wipe-member", "resync"];
 
+/// The kinds after which an earlier time to live no longer brings their target back.
+const REPLACING_AN_UNDO: [&str; 9] = [
+    "isolate-member",
+    "unisolate-member",
+    "ban-peer",
+    "unban-peer",
+    "remove-member",
+    "add-member",
+    "readmit",
+    "failover",
+    "activate-region",
+];
+
 /// An action on a member, under whatever number it goes on.
 #[derive(Debug, Clone, Default)]
 struct MemberAction {
@@ -20,7 +33,7 @@ struct MemberAction {
     /// For how long it takes the member out.
     takes_out_ms: Option<u64>,
     brings_back: bool,
-    /// The member was out when this began: no undo brings it back any more.
+    /// The member was out when this began, and no undo brings it back any more.
     drops_undo: bool,
     /// When it can start at the latest, under this number.
     expires: u64,
@@ -121,7 +134,7 @@ impl Floor {
             .flatten();
         let member_action = MemberAction {
             brings_back: kind == "unisolate-member",
-            drops_undo: self.is_out(&target, time),
+            drops_undo: REPLACING_AN_UNDO.contains(&kind) && self.is_out(&target, time),
             member: target,
             takes_out_ms,
             expires,

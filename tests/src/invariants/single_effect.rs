@@ -131,8 +131,11 @@ impl SingleEffect {
         let is_awaited = |agent: &&str| {
             !may_spare || !self.enforcers.contains(agent.rsplit('/').next().unwrap_or_default())
         };
-        // Among parties, a report of harm may be the end of a ban: the rollback needs f + 1 of them.
-        let may_stay = self.has_parties && proposal.word("kind") == "ban-peer";
+        // Among parties, a report of harm may be the end of an action that several of them execute: the
+        // rollback needs f + 1 of them.
+        let is_shared =
+            proposal.word("kind") == "ban-peer" || proposal.words("executor").count() > 1;
+        let may_stay = self.has_parties && is_shared;
         let slot = Slot {
             number,
             proposal: id,

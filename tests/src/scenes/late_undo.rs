@@ -1,6 +1,7 @@
 //! An agent bans a peer for five seconds and is then partitioned. When the ban expires, another agent is in the middle
 //! of an action (*single-effect*).
 
+use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 
@@ -8,7 +9,7 @@ use super::replicas::Replicas;
 use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::MEMBERS;
+use crate::sim::genesis::{MEMBERS, cluster};
 use crate::sim::guarded::{Activity, ActivityKind};
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
@@ -24,6 +25,26 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         agent.undo_what_is_due();
     }
     agent.into_violations()
+}
+
+/// A member is isolated for a while, and meanwhile its disk is cleaned (*progress*).
+pub(super) fn other_action(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |_| {});
+    let (target, executors) = ("member:n5", &["n5"]);
+    for (kind, params) in [(Kind::IsolateMember, &["ttl-ms 60000"][..]), (Kind::CleanDisk, &[])] {
+        replicas.live(Span::from_secs(6));
+        let draft = Draft { by: "ana", kind, target, executors, params };
+        assert!(decide(&mut replicas, &draft), "nothing holds {kind} back");
+        let decision = replicas.decisions.last().expect("a decision").1.clone();
+        replicas.report("n5", &decision, Answer::Applied, Effect::Effective);
+    }
+    let isolation = &replicas.decisions[0].1.proposal;
+    let history = replicas.machine().state().ledger().expect("a log").history();
+    let last = history.last_on(&cluster(), &isolation.target);
+    if last.is_none_or(|last| last.proposal != isolation.id()) {
+        return vec!["progress: an isolation outlasts its time to live".to_owned()];
+    }
+    replicas.into_violations()
 }
 
 /// Has all voters approve it, and returns whether it was decided.

@@ -16,6 +16,7 @@ pub mod signers;
 pub mod test_agent;
 mod view_changes;
 
+mod accepted_loss;
 mod automation;
 mod blocked_plan;
 mod budget_pressure;
@@ -123,6 +124,9 @@ pub const ALL: &[Scene] = &[
         "executors fall silent, and the leader tries to cancel every decision", silent_executor::play),
     scene("lagging", "a survivor lags, and its preflight is missing, over the loss limit or forged", lagging::play),
     scene("marks", "members return on emptied and older disks, and an agent lies about the history", marks::play),
+    scene("accepted-loss", "agents and operators ask for actions that may lose data", accepted_loss::play),
+    scene("fresh-permit", "the signers of a permit declare its member dead within the hour", offline::fresh_permit),
+    scene("minority-permit", "three of seven operators sign a permit", offline::minority_permit),
     scene("truncated-facts", "a member missing from a truncated observation is listed as dead", truncated_facts::play),
     scene("view-changes", "view changes try one validator after another, and one is harmful", view_changes::play),
     scene("open-checks", "operators close incidents whatever their checks say", open_checks::play),
@@ -133,6 +137,7 @@ pub const ALL: &[Scene] = &[
     scene("removed", "a removed coordinator claims to lead, and an agent reports on another cluster", removed::play),
     scene("fence", "an agent receives old decisions that its journal has forgotten", fence::play),
     scene("late-undo", "a ban expires while its agent is partitioned and another agent is acting", late_undo::play),
+    scene("timed-isolation", "another action follows on an isolated member before its time is up", late_undo::other_action),
     scene("missed-bans", "an agent returns after bans, some of which have ended", missed_bans::play),
     scene("by-address", "members are banned one by one, by their addresses", by_address::play),
     scene("voting-power",

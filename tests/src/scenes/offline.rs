@@ -9,12 +9,12 @@ pub(super) mod failover;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Charter;
-use quorate_attest::id::KeyName;
-use quorate_attest::log_time::Span;
+use quorate_attest::id::{KeyName, Nonce};
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -37,7 +37,7 @@ use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::gates::configure;
-use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+use crate::sim::genesis::{Genesis, MEMBERS, OPERATORS, SEVEN_OPERATORS, cluster};
 
 /// Longer than the charter's max-age, its grace and the period of its budgets.
 const LONG: Span = Span::from_secs(24);
@@ -146,6 +146,45 @@ pub(super) fn permits(chance: Seed) -> Vec<String> {
     hosts.permit(&request);
     hosts.started(member, gate.decide(Means::Ordinary).is_ok());
     hosts.replicas.checkers.verdict()
+}
+
+/// The operators sign a permit, and then declare its member dead before anybody has applied it.
+pub(super) fn fresh_permit(chance: Seed) -> Vec<String> {
+    let mut hosts = Hosts::new(chance);
+    hosts.views.clear();
+    let (mut waiting, _) = hosts.gate("n2");
+    let now = SystemTime::UNIX_EPOCH.elapsed().expect("a clock after 1970").as_secs() * 1_000;
+    let request = waiting.request_permit().expect("a request");
+    hosts.permit_at(&request, LogTime::new(now).expect("a time"));
+    let declaration = hosts.declaration("n1", &[]);
+    let approves = |operator: &&str| {
+        let signer = &hosts.replicas.genesis.signers[*operator];
+        hosts.guard(operator).sign_vote_on(signer, &declaration, VoteChoice::Approve).is_ok()
+    };
+    let voters = Vec::from_iter(OPERATORS.into_iter().filter(approves).chain(MEMBERS));
+    hosts.replicas.put_to_vote(&declaration, &voters);
+    hosts.live(LONG);
+    hosts.started("n2", waiting.decide(Means::Ordinary).is_ok());
+    hosts.replicas.checkers.verdict()
+}
+
+/// Four of seven operators can decide a declaration, of which the guards of the other three know nothing.
+pub(super) fn minority_permit(chance: Seed) -> Vec<String> {
+    let genesis = Genesis::with_operators(&SEVEN_OPERATORS, (3, 0), None, |_| {});
+    let replicas = Replicas::of(genesis, chance);
+    let history = replicas.machine().state().ledger().expect("a log").history();
+    let member = "n2".parse().expect("a member");
+    let request = StartRequest::new(history, &cluster(), &member, Nonce::from_bytes([1; 16]));
+    let counts = |operators: &[&str]| {
+        let sign = |it: &&str| replicas.genesis.signers[*it].signed(request.permit()).lines;
+        let permit = Signed::new(request.permit(), operators.iter().flat_map(sign).collect());
+        request.verify_permit(&permit, history.charter()).is_ok()
+    };
+    match (counts(&SEVEN_OPERATORS[4..]), counts(&SEVEN_OPERATORS[3..])) {
+        (true, _) => vec!["dead-stays-dead: three of seven operators permit a start".to_owned()],
+        (false, false) => vec!["progress: four of seven operators permit no start".to_owned()],
+        (false, true) => Vec::new(),
+    }
 }
 
 /// The members' hosts. An agent knows only what it was last told to learn.
@@ -271,9 +310,14 @@ impl Hosts {
 
     /// Offers the gate a permit with the signature of every operator whose guard allows it.
     fn permit(&self, request: &StartRequest) {
+        self.permit_at(request, LogTime::MIN);
+    }
+
+    /// Like [`Self::permit`], at this time of the operators' clocks, which are the real ones.
+    fn permit_at(&self, request: &StartRequest, time: LogTime) {
         let sign = |operator: &&str| {
             let signer = &self.replicas.genesis.signers[*operator];
-            self.guard(operator).sign_permit(signer, request, None).ok()
+            self.guard(operator).sign_permit(signer, request, None, time).ok()
         };
         let lines = OPERATORS.iter().filter_map(sign).flat_map(|note| note.lines).collect();
         let folder = self.replicas.genesis.agent_folder(request.member.as_str());

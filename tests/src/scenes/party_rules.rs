@@ -34,7 +34,7 @@ use crate::statements;
 /// A story returns what went wrong, unless the checkers notice that by themselves.
 type Story = fn(&mut Replicas) -> Result<(), &'static str>;
 
-const STORIES: [Story; 12] = [
+const STORIES: [Story; 13] = [
     four_parties_approve,
     the_accused_joins_a_veto,
     the_accomplice_withdraws,
@@ -45,6 +45,7 @@ const STORIES: [Story; 12] = [
     the_accused_holds_the_slot,
     the_accomplice_reports_harm,
     three_parties_report_harm,
+    the_accomplice_finds_a_throttle_harmful,
     the_accomplice_asks_an_observer,
     a_quorum_gives_the_accused_a_key,
 ];
@@ -236,6 +237,17 @@ fn three_parties_report_harm(replicas: &mut Replicas) -> Result<(), &'static str
     }
     let rolls_back = slot(replicas).is_some_and(|it| it.orders == Orders::Rollback);
     holds(rolls_back, "a ban that three parties found harmful is not rolled back")
+}
+
+fn the_accomplice_finds_a_throttle_harmful(replicas: &mut Replicas) -> Result<(), &'static str> {
+    let rollback = format!("rollback {}", Digest::of(b"unthrottle"));
+    let (kind, executors, params) = (Kind::Throttle, &["n1", "n7"], &[rollback.as_str()]);
+    let throttle = write(replicas, &Draft { by: "o1", kind, target: "rpc:all", executors, params });
+    holds(replicas.put_to_vote(&throttle, &HONEST_AGENTS), "a throttle is not decided")?;
+    let decision = replicas.decisions.last().expect("a decision").1.clone();
+    replicas.report("n1", &decision, Answer::Applied, Effect::Effective);
+    replicas.report("n7", &decision, Answer::Applied, Effect::Harmful);
+    holds(slot(replicas).is_none(), "one party's report takes back the work of another")
 }
 
 /// The real voter must not lend its party's vote to another party's whim.

@@ -293,7 +293,7 @@ fn signs_permit(mut world: World, missed: impl FnOnce(&mut World)) -> bool {
     let (guard, ana) = (Guard::beside(&folder.path().join("ana")), note_signer("operator", "ana"));
     guard.sign_vote_on(&ana, &declaration, VoteChoice::Approve).expect("a vote");
     missed(&mut world);
-    guard.sign_permit(&ana, &request, Some(&world.history)).is_ok()
+    guard.sign_permit(&ana, &request, Some(&world.history), world.now).is_ok()
 }
 
 /// A gate misses the settlement of its member's readmission, which a later amendment may hide.

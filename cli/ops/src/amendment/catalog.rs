@@ -1,9 +1,12 @@
 //! The names of a charter's tunable values, and the position of each in the charter's text.
 
-use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, ENFORCER_ROLE, ROLE_RULE_PREFIX};
+use quorate_attest::charter::{
+    BAN_CAP_FAULTS, Charter, ENFORCER_ROLE, FAILOVER_LOSS_RULE, ROLE_RULE_PREFIX,
+};
 use quorate_attest::id::{ClusterId, Digest, MemberId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::Scope;
+use quorate_attest::preflight::Loss;
 use quorate_proto::names::last;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,6 +18,7 @@ pub(super) enum Syntax {
     /// A count, or `f` for the members that the quorum can spare.
     CountOrFaults,
     Fraction,
+    Loss,
     Label,
     Member,
     /// One word, such as a URL.
@@ -52,6 +56,7 @@ impl Syntax {
                 let (above, below) = (count(above)?, count(below)?);
                 (above < below).then(|| format!("{above}/{below}"))
             }
+            Self::Loss => value.parse::<Loss>().ok().map(|loss| loss.to_string()),
             Self::Domain if value == "none" => Some("-".to_owned()),
             Self::Label | Self::Domain => label(),
             Self::Member => value.parse::<MemberId>().ok().map(|member| member.to_string()),
@@ -72,6 +77,7 @@ impl Syntax {
             | Self::CountOrPercent
             | Self::CountOrFaults
             | Self::Fraction
+            | Self::Loss
             | Self::Label
             | Self::Member
             | Self::Address
@@ -90,6 +96,7 @@ impl Syntax {
             Self::CountOrPercent => "a whole number, or a percentage up to 100%".to_owned(),
             Self::CountOrFaults => "a whole number, or f".to_owned(),
             Self::Fraction => "a fraction below 1, such as 2/3".to_owned(),
+            Self::Loss => "a number, unknown or NUMBER+unknown".to_owned(),
             Self::Label => "a name of lower-case letters, digits and hyphens".to_owned(),
             Self::Domain => "a name of lower-case letters, digits and hyphens, or none".to_owned(),
             Self::Member => "a member's name".to_owned(),
@@ -167,6 +174,10 @@ const RULES: &[(&str, &[Field])] = &[
     ("freshness", &[("", Syntax::Duration, "how long an observation counts; unset: max-age")]),
     ("lease", &[("", Syntax::Duration, "survivor's wait for members that fence themselves")]),
     ("hold", &[("", Syntax::Duration, "delay of automatic actions")]),
+    (
+        FAILOVER_LOSS_RULE,
+        &[("", Syntax::Loss, "data that an automatic failover may lose; unset: 0")],
+    ),
     ("gap", &[("", Syntax::Duration, "least time between two decisions of a cluster")]),
     ("stuck", &[("", Syntax::Duration, "age at which a running action raises an alarm")]),
     ("min-healthy", &[("", Syntax::CountOrPercent, "fewest healthy members")]),

@@ -21,6 +21,7 @@ pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
 pub use parties::describe_parties;
 pub use review::{Change, Review};
+pub use risk::failing_over;
 pub(crate) use risk::{RiskKind, risks};
 pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
 pub use settings::{Setting, set, settings};

@@ -98,6 +98,16 @@ pub(crate) fn pinned_playbooks(charter: &Charter, others: &[Playbook]) -> Vec<Pl
     all.filter(|playbook| playbook.check_pinned(charter).is_ok()).collect()
 }
 
+/// Lists the clusters for which `charter` pins a playbook with an automatic failover, among the shipped
+/// ones and `others`.
+pub fn failing_over<'a>(charter: &'a Charter, others: &[Playbook]) -> Vec<&'a ClusterId> {
+    let mut pinned = pinned_playbooks(charter, others);
+    pinned.retain(|it| it.steps.iter().any(|step| step.automatic && step.kind == Kind::Failover));
+    let lines = charter.cluster.iter();
+    let lines = lines.filter(|line| pinned.iter().any(|it| it.is_for(&line.adapter)));
+    lines.map(|line| &line.name).collect()
+}
+
 fn fragile(charter: &Charter) -> impl Iterator<Item = Risk> {
     charter.warnings().into_iter().map(|warning| {
         let (missing, class, blocked) = match warning {

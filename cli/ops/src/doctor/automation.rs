@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, FAILOVER_LOSS_RULE};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::quorum::Electorate;
+use quorate_attest::reading::ClusterReadings;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
 use quorate_node::playbook::Playbook;
 use quorate_proto::pb::v1::{AutomationBar, ClusterStatus, MemberState, MemberStatus};
 
@@ -20,12 +22,13 @@ pub(super) fn check(
     playbooks: &[Playbook],
     findings: &mut Findings,
 ) {
-    let pinned = amendment::pinned_playbooks(charter, playbooks);
-    for line in &charter.cluster {
-        let own = pinned.iter().filter(|playbook| playbook.is_for(&line.adapter));
-        if own.flat_map(|it| &it.steps).any(|it| it.automatic && it.kind == Kind::Failover) {
-            votes(charter, &line.name, findings);
+    for cluster in amendment::failing_over(charter, playbooks) {
+        votes(charter, cluster, findings);
+        if let Some(readings) = survey.readings.get(cluster.as_str()) {
+            loss(readings, (charter, cluster), findings);
         }
+    }
+    for line in &charter.cluster {
         let mut clusters = survey.status().into_iter().flat_map(|status| &status.clusters);
         if let Some(cluster) = clusters.find(|it| it.name == line.name.as_str()) {
             bars(survey, &cluster.name, findings);
@@ -79,6 +82,29 @@ fn votes(charter: &Charter, cluster: &ClusterId, findings: &mut Findings) {
                    or .min-operators (`quorate charter set`)";
         findings.add(Outcome::Warning, "automation", cluster.as_str(), message, fix);
     }
+}
+
+/// Reports a primary whose last writes no other member would hold, unless the charter lets an automatic
+/// failover lose them.
+fn loss(
+    readings: &ClusterReadings,
+    (charter, cluster): (&Charter, &ClusterId),
+    findings: &mut Findings,
+) {
+    let writes_alone =
+        |member: &&MemberId| readings.of(member).is_some_and(|it| it.reading.copies < Some(2));
+    let Some(primary) = readings.writers().into_iter().find(writes_alone) else { return };
+    if charter.failover_loss(cluster).has_unknown {
+        return;
+    }
+    let message = format!(
+        "an automatic failover would be refused: {primary} is not known to wait for a standby before \
+         it acknowledges a write, so its last writes may be lost with it"
+    );
+    let allow = shell::quorate("charter set");
+    let allow = allow.argument(format!("{cluster}/{FAILOVER_LOSS_RULE}=unknown"));
+    let fix = format!("make the replication synchronous, or accept that loss with `{allow}`");
+    findings.add(Outcome::Warning, "automation", cluster.as_str(), message, fix);
 }
 
 /// Names the rules that refuse because members are down or idle. Those that refuse in a whole cluster

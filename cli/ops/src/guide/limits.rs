@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::proposal::{Param, Proposal};
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::Class;
 use quorate_attest::shell;
 use quorate_proto::names::short;
 use quorate_proto::pb::v1 as pb;
@@ -32,12 +32,11 @@ fn approved_loss(proposal: &Proposal, preflights: &[pb::Preflight]) -> AcceptedL
     let is_lossless = |preflight: &pb::Preflight| {
         preflight.loss.is_empty() && preflight.checks.iter().all(|check| check.name != "positions")
     };
-    // The text of a routine rejoin states no loss, which alone would count as an unknown one.
-    let is_routine = proposal.kind == Kind::Readmit
+    // Before rules version 5, a text that states no loss accepts an unknown one.
+    let is_open_ended = proposal.kind.class() == Class::Irreversible
         && proposal.params(ACCEPT_LOSS_PARAM).next().is_none()
-        && preflights.len() >= proposal.executor.len()
-        && preflights.iter().all(is_lossless);
-    if is_routine { AcceptedLoss::UpTo(Loss::NONE) } else { AcceptedLoss::of(proposal) }
+        && !(preflights.len() >= proposal.executor.len() && preflights.iter().all(is_lossless));
+    if is_open_ended { AcceptedLoss::UpTo(Loss::UNKNOWN) } else { AcceptedLoss::of(proposal) }
 }
 
 impl Limits {
@@ -113,6 +112,7 @@ impl Limits {
 
 #[cfg(test)]
 mod tests {
+    use quorate_attest::remediation::Kind;
     use quorate_world::World;
 
     use super::*;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::preflight::{self, AcceptedLoss, Purpose};
+use quorate_attest::preflight::{self, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_proto::cost::Cost;
 use quorate_proto::pb::v1 as pb;
@@ -53,7 +53,7 @@ pub(super) async fn before_vote(
     if !is_open(&shown) {
         return Ok(Vec::new());
     }
-    let accepted = AcceptedLoss::of(proposal);
+    let accepted = charter.accepted_loss(proposal);
     let mut results = Vec::new();
     for one in &shown.preflights {
         let signed = verified(one, &charter, proposal, Purpose::Opened)?;

@@ -30,7 +30,7 @@ use crate::advice::read;
 use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::proposal::declare::add_default_method;
-use crate::proposal::preflight::{DryRun, limits_loss};
+use crate::proposal::preflight::{DryRun, may_lose};
 use crate::proposal::{Draft, executors, former, open_draft, step};
 use crate::session::Session;
 use crate::signing::Signer;
@@ -130,7 +130,7 @@ async fn open(
     let preflights = dry_run.shown(&charter, &proposal);
     let (checked, blocks) = if is_binding {
         (dry_run.check(&proposal), dry_run.blocks(&proposal))
-    } else if limits_loss(&charter, &proposal) {
+    } else {
         let checked = dry_run.check_loss(&proposal);
         let block = checked.as_ref().err().map(|failure| Refusal {
             reason: ErrorCode::RuleRefused.reason().to_owned(),
@@ -139,8 +139,6 @@ async fn open(
             ..Refusal::default()
         });
         (checked, Vec::from_iter(block))
-    } else {
-        (Ok(()), Vec::new())
     };
     let add_dry_run = |response: &mut OpenProposalResponse| {
         if let Some(shown) = response.proposal.as_mut().filter(|it| it.preflights.is_empty()) {
@@ -162,7 +160,7 @@ async fn open(
     if (submit.confirm.is_none() && review.is_none()) || checked.is_err() {
         show(&preflights, console);
     }
-    checked?;
+    checked.map_err(|refusal| with_accepting_command(refusal, console))?;
     let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
     let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
@@ -256,6 +254,28 @@ fn for_real(typed: Vec<String>, is_approving: bool) -> String {
     shell::command(words)
 }
 
+/// Adds the typed command with the `--accept-loss` that it lacks to a refusal for a loss.
+fn with_accepting_command(refusal: Failure, console: &dyn Console) -> Failure {
+    let needed = ["extent", "loss"].into_iter().find_map(|key| refusal.metadata.get(key));
+    let (Some(needed), Some(help)) = (needed, &refusal.help) else { return refusal };
+    let help = format!("{help}, as in: {}", accepting(console.typed_words(), needed));
+    refusal.help(help)
+}
+
+/// Returns the `typed` command with `loss` as its only `--accept-loss`.
+fn accepting(typed: Vec<String>, loss: &str) -> String {
+    const OPTION: &str = "--accept-loss";
+    let (mut words, mut typed) = (vec!["quorate".to_owned()], typed.into_iter());
+    while let Some(word) = typed.next() {
+        if word == OPTION {
+            typed.next();
+        } else if word.split_once('=').is_none_or(|(option, _)| option != OPTION) {
+            words.push(word);
+        }
+    }
+    shell::command(words.into_iter().chain([OPTION, loss].map(str::to_owned)))
+}
+
 /// Builds the request that opens `proposal`, or without a `request_id` only validates it.
 fn request(
     proposal: &Proposal,
@@ -284,11 +304,8 @@ async fn assess(
 ) -> Result<(Proposal, DryRun, OpenProposalResponse), Failure> {
     draft.params.extend(accept_loss.map(loss_param).transpose()?);
     let mut proposal = open_draft(draft.clone(), charter, proposer.clone())?;
-    let is_binding = preflight::is_required(charter, &proposal);
-    let is_limited = limits_loss(charter, &proposal);
-    let adopts = proposal.is_planned_restart() && accept_loss == Some(AcceptedLoss::Any);
-    if accept_loss.is_some() && !is_limited && !adopts {
-        let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data";
+    if accept_loss.is_some() && !may_lose(proposal.kind) {
+        let why = format!("--accept-loss does not apply: {} loses no data", proposal.kind);
         return Err(Failure::usage(why).help("remove the option"));
     }
     for missing in not_said(&proposal, charter) {
@@ -304,7 +321,7 @@ async fn assess(
         }
         assessed => assessed?,
     };
-    if !submit.dry_run && !is_limited && proposal.kind.class() != Class::Irreversible {
+    if !submit.dry_run && !may_lose(proposal.kind) {
         return Ok((proposal, DryRun::default(), assessed));
     }
     if Declaration::declares(&proposal) {
@@ -312,7 +329,11 @@ async fn assess(
         Box::pin(read_disks(session, charter, cluster, Member::awaits_reading, console)).await?;
     }
     let dry_run = DryRun::ask(session, charter, &proposal, |text| console.explain(text)).await?;
-    if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
+    if !submit.dry_run && !preflight::is_required(charter, &proposal) && dry_run.loss().is_none() {
+        // No data is at stake, so the dry run has no bearing on the vote.
+        return Ok((proposal, DryRun::default(), assessed));
+    }
+    if proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
         // The text of a second choice must state its loss even if no dry run has measured it.
         let unmeasured = Declaration::declares(&proposal).then_some(Loss::UNKNOWN);
         let loss = dry_run.default_loss(&proposal).or(unmeasured);
@@ -326,7 +347,8 @@ async fn assess(
         let accepted = AcceptedLoss::among(&draft.params);
         draft.params.extend(extent.param(charter, accepted));
     }
-    if is_binding && proposal.params(WORK_PARAM).next().is_none() {
+    if proposal.kind.class() == Class::Irreversible && proposal.params(WORK_PARAM).next().is_none()
+    {
         // The charter's start window has room for ordinary work; longer work gets twice its estimate.
         let work = dry_run.estimate().get().saturating_mul(2).min(WORK_MAX.get());
         if work > charter.start_window(&proposal).get() / 2 {
@@ -339,7 +361,8 @@ async fn assess(
     Ok((proposal, dry_run, assessed))
 }
 
-fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
+/// Returns the parameter by which a text accepts that loss.
+pub fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
     let line = format!("{ACCEPT_LOSS_PARAM} {accepted}");
     line.parse().map_err(|error| Failure::usage(format!("{line}: {error}")))
 }
@@ -382,6 +405,14 @@ mod tests {
             .map(|reason| Refusal { reason: (*reason).to_owned(), ..Refusal::default() })
             .collect();
         Assessment { blocks, ..Assessment::default() }
+    }
+
+    #[test]
+    fn the_printed_command_has_only_the_loss_that_is_needed() {
+        for typed in ["restart n1", "restart --accept-loss 0 n1", "restart n1 --accept-loss=3"] {
+            let typed = typed.split(' ').map(str::to_owned).collect();
+            assert_eq!(accepting(typed, "40"), "quorate restart n1 --accept-loss 40");
+        }
     }
 
     #[test]

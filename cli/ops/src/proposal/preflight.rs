@@ -9,7 +9,7 @@ use quorate_attest::preflight::{
     self, AcceptedLoss, Extent, FALLEN_CHECK, Loss, Preflight, Purpose, REQUEST_CHECK,
 };
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_proto::client::{CallError, Route};
@@ -34,11 +34,10 @@ const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
 /// The next step after a refusal of unrelated data.
 pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which member holds the right data, or give --accept-loss unrelated";
 
-/// Returns whether the executors refuse `proposal` if it loses more data than its text accepts. Without
-/// a binding preflight they do so before they start.
-pub(crate) fn limits_loss(charter: &Charter, proposal: &Proposal) -> bool {
-    preflight::is_required(charter, proposal)
-        || matches!(proposal.kind, Kind::Failover | Kind::RepairData)
+/// Returns whether the proposer of a `kind` asks the executors what it would lose. An abandon has none,
+/// and a chain that waits for a ban or a view change must not wait for an answer that is always "nothing".
+pub(crate) fn may_lose(kind: Kind) -> bool {
+    !kind.changes_bans() && !matches!(kind, Kind::ForceViewChange | Kind::Abandon)
 }
 
 /// The results of a dry run.
@@ -126,8 +125,7 @@ impl DryRun {
 
     /// Returns the results, evaluated against the loss that `proposal` accepts.
     pub(crate) fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
-        let is_limited = limits_loss(charter, proposal);
-        let accepted = if is_limited { AcceptedLoss::of(proposal) } else { AcceptedLoss::Any };
+        let accepted = charter.accepted_loss(proposal);
         self.results.iter().map(|signed| pb::Preflight::evaluated(signed, accepted)).collect()
     }
 
@@ -198,16 +196,22 @@ impl DryRun {
         Ok(())
     }
 
-    /// Returns the loss that an irreversible `proposal` accepts if its proposer names none.
+    /// Returns the loss that `proposal` accepts if its proposer names none.
     pub fn default_loss(&self, proposal: &Proposal) -> Option<Loss> {
         let found = self.loss()?;
+        if proposal.kind.class() != Class::Irreversible {
+            // These are meant to lose nothing, so a known loss needs the proposer's own word. So does
+            // any loss of a start or a stop.
+            let changes_data = matches!(proposal.kind, Kind::Failover | Kind::RepairData);
+            return (changes_data && found.has_unknown).then_some(Loss::UNKNOWN);
+        }
         let mut checks = self.results.iter().flat_map(|signed| &signed.statement.check);
         if checks.any(|it| it.name == FALLEN_CHECK) && !mutant::is("fall-accepted-by-default") {
             // Its volume may only be unmounted, so giving the data up needs the proposer's own word.
             return Some(Loss::UNKNOWN);
         }
         if matches!(proposal.kind, Kind::WipeMember | Kind::Resync | Kind::ActivateRegion) {
-            // These are meant to lose nothing, so a known loss needs the proposer's own word.
+            // These too are meant to lose nothing.
             return Some(Loss::UNKNOWN);
         }
         // A member without a signed stop may have lost its agent, whose reading expires before the vote.

@@ -71,6 +71,13 @@ impl From<GuardError> for Failure {
             GuardError::SignedOtherwise { .. } => LocalReason::WouldEquivocate,
             GuardError::Damaged { .. } | GuardError::Disk { .. } => LocalReason::FileFailed,
             GuardError::Key(refused) => return refused.clone().into(),
+            GuardError::Permitted { member, .. } => {
+                let failure = Failure::local(LocalReason::WouldEquivocate, chain(&error));
+                return failure.with("member", member).help(format!(
+                    "power its host off, which ends the permit, and declare again with `--stays-off \
+                     {member}` or `--dead {member}=attest:stays-off`; or have its agent sign a stop"
+                ));
+            }
             GuardError::DeclaredDead { proposal, .. } => {
                 let failure = Failure::local(LocalReason::WouldEquivocate, chain(&error));
                 return failure.with("proposal", proposal).help(

@@ -4,9 +4,10 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::charter::{Charter, Version};
+use quorate_attest::id::ClusterId;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
-use quorate_ops::amendment::Review;
+use quorate_ops::amendment::{Review, failing_over};
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::console::Console as _;
 use quorate_ops::mailbox::Mailboxes;
@@ -14,10 +15,13 @@ use quorate_ops::upgrade::{self, Lagging};
 use serde::Serialize;
 
 use super::Submission;
+use super::review;
 use super::shared::{self, Progress};
 use crate::env::Env;
 use crate::exit::CommandResult;
 use crate::output::{Paper, View};
+
+const ALLOW_LOSS: &str = "--allow-failover-loss";
 
 /// Arguments of `upgrade`.
 #[derive(Debug, Args)]
@@ -33,6 +37,10 @@ pub(crate) struct UpgradeArgs {
     /// Go on without these daemons, whose hosts are lost for good; their agents leave the charter
     #[arg(long, value_delimiter = ',', value_name = "ROLE/ID")]
     lost: Vec<String>,
+    /// Let an automatic failover of these clusters lose an unknown amount of writes, which it needs with
+    /// asynchronous replication
+    #[arg(long, value_delimiter = ',', value_name = "CLUSTER")]
+    allow_failover_loss: Vec<ClusterId>,
     /// The key to sign with; repeat it for several operators [default: key.pem of the identity]
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
@@ -121,7 +129,8 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
     }
     let lost = upgrade::lagging(&session, &old).await?;
     upgrade::check_ready(&lost, &given_up(&old, &lost, args, env)?)?;
-    let draft = upgrade::draft(&old, &lost)?;
+    let lossy = lossy(&old, args, env)?;
+    let draft = upgrade::draft(&old, &lost, &lossy)?;
     let mut view = UpgradeView::new(State::Drafted, &draft);
     view.review = Some(Review::of(&old, &draft, &[]));
     view.lost = lost.iter().map(|it| it.name.clone()).collect();
@@ -134,6 +143,9 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
             let mut command = shell::quorate("upgrade");
             if !lost.is_empty() {
                 command = command.option("--lost", upgrade::names(&lost));
+            }
+            for cluster in &lossy {
+                command = command.option(ALLOW_LOSS, cluster);
             }
             (view.state, view.next) = (State::Shared, Some(command.into()));
             view.signed_by = shared::signers(&signed);
@@ -163,17 +175,46 @@ fn given_up(
         }
     }
     let is_open = lagging.iter().any(|it| !args.lost.contains(&it.name));
-    let may_ask = args.submission.confirmation.confirm.is_none() && env.can_ask();
-    if is_open && may_ask && lagging.iter().all(|it| it.is_silent) {
+    if is_open && may_ask(args, env) && lagging.iter().all(|it| it.is_silent) {
         env.printer.say(format!(
             "There is no answer from {}. The upgrade can go on without them, but an agent that is \
              left out loses its key, and its host must join again.",
             upgrade::names(lagging)
         ));
-        let answer = env.ask("Are their hosts lost for good? [y/N] ")?;
-        if matches!(answer.to_lowercase().as_str(), "y" | "yes") {
+        if agrees("Are their hosts lost for good?", env)? {
             return Ok(lagging.iter().map(|it| it.name.clone()).collect());
         }
     }
     Ok(args.lost.clone())
+}
+
+/// Returns the clusters whose automatic failover the operator lets lose data, by option or at a prompt.
+fn lossy(charter: &Charter, args: &UpgradeArgs, env: &Env) -> Result<Vec<ClusterId>, Failure> {
+    let mut lossy = args.allow_failover_loss.clone();
+    // With the option, the operator has decided, or repeats the first signer's command.
+    let asks = lossy.is_empty() && may_ask(args, env);
+    let playbooks = review::playbooks(&args.submission.playbooks, charter)?;
+    for cluster in failing_over(charter, &playbooks) {
+        if lossy.contains(cluster) {
+            continue;
+        }
+        env.printer.say(format!(
+            "Cluster {cluster} fails over automatically. After the upgrade it does so only if no write \
+             can be lost, as with synchronous replication. With asynchronous replication it waits for \
+             the operators, unless you allow that loss with {ALLOW_LOSS} {cluster}."
+        ));
+        if asks && agrees(&format!("May an automatic failover of {cluster} lose writes?"), env)? {
+            lossy.push(cluster.clone());
+        }
+    }
+    Ok(lossy)
+}
+
+fn may_ask(args: &UpgradeArgs, env: &Env) -> bool {
+    args.submission.confirmation.confirm.is_none() && env.can_ask()
+}
+
+fn agrees(question: &str, env: &Env) -> Result<bool, Failure> {
+    let answer = env.ask(&format!("{question} [y/N] "))?;
+    Ok(matches!(answer.to_lowercase().as_str(), "y" | "yes"))
 }

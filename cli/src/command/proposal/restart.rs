@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_attest::id::{ClusterId, MemberId, Sentence};
+use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::shell;
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::confirm::{Danger, Question};
-use quorate_ops::guide::propose::proposer;
+use quorate_ops::guide::propose::{loss_param, proposer};
 use quorate_ops::guide::vote::approve_own;
 use quorate_ops::proposal::{open_draft, restart};
 use quorate_ops::session::Session;
@@ -52,6 +53,10 @@ pub(crate) struct RestartArgs {
     /// How long to wait for each outcome beyond that
     #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = parse_span)]
     outcome_timeout: Duration,
+    /// The most data that each restart may lose: N, unknown, N+unknown, unrelated or any; more than half
+    /// of the operators must then approve [default: none]
+    #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
+    accept_loss: Option<AcceptedLoss>,
     /// The key to sign your votes with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
@@ -118,7 +123,8 @@ impl Rollout<'_> {
     /// Opens and approves the restart of one member, and waits for its outcome.
     async fn step(&self, member: &MemberId) -> CommandResult {
         let Self { args, env, session, signer, .. } = self;
-        let draft = restart::draft(&self.cluster, member, &self.reason, args.expires)?;
+        let mut draft = restart::draft(&self.cluster, member, &self.reason, args.expires)?;
+        draft.params.extend(args.accept_loss.map(loss_param).transpose()?);
         // An amendment may have taken effect since the last step.
         let charter = session.charter().await?;
         let proposal = open_draft(draft, &charter, proposer(session)?)?;

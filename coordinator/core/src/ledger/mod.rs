@@ -346,8 +346,9 @@ impl Ledger {
         if !self.is_start(proposal) {
             self.retries.end(cluster, &proposal.target, end, now);
         }
-        if !running.did_nothing() {
-            let keeps_ban = self.keeps_ban_timed(proposal);
+        let keeps_ban = self.keeps_ban_timed(proposal);
+        let keeps_all = keeps_ban && self.charter().keeps_undo(proposal.kind);
+        if !running.did_nothing() && !keeps_all {
             self.outages.note(running.head(), end, keeps_ban, now);
         }
         if end == AttemptEnd::Well && Readmission::joins(self.history.charter(), proposal) {

@@ -202,8 +202,8 @@ impl Ledger {
         self.enrolled.get(agent).copied()
     }
 
-    /// Returns the token of decision `number` of `cluster`. The ledger keeps the incarnation only of
-    /// the slot's decision, the newest declaration and readmissions; others get the present one.
+    /// Returns the token of decision `number` of `cluster`. The slot, the newest declaration and
+    /// readmissions keep their own, which a settlement may have brought back from a lost log.
     #[must_use]
     pub fn token_in(&self, cluster: &ClusterId, number: DecisionNumber) -> FencingToken {
         let mut known = self.history.cluster(cluster).into_iter().flat_map(|known| {
@@ -212,7 +212,8 @@ impl Ledger {
             let survivor = status.survivor.iter().map(|survivor| survivor.token);
             slot.chain(survivor).chain(status.readmitted.values().map(|it| it.token))
         });
-        known.find(|token| token.number == number).unwrap_or(self.token(number))
+        let kept = known.find(|token| token.number == number);
+        kept.unwrap_or_else(|| self.history.token_of(cluster, number))
     }
 
     /// Returns the token of a decision of the present incarnation.

@@ -1,4 +1,4 @@
-//! Replicated preflights and positions, and the rule that no irreversible action is decided without a
+//! Replicated preflights and positions, and the rule that nothing irreversible and no loss is decided without a
 //! passing preflight of every executor (*no-harm*).
 //!
 //! The rule cannot be overridden: operators who accept a larger loss say so in the text they vote on.
@@ -36,6 +36,13 @@ impl State {
     #[must_use]
     pub fn preflights(&self, proposal: &ProposalId) -> &[Signed<Preflight>] {
         self.v2.preflights.of_proposal.get(proposal).map_or(&[], |all| all.as_slice())
+    }
+
+    /// Returns the loss that `proposal` accepts under the charter in force.
+    #[must_use]
+    pub fn accepted_loss(&self, proposal: &Proposal) -> AcceptedLoss {
+        let charter = self.ledger.as_ref().map(Ledger::charter);
+        charter.map_or_else(|| AcceptedLoss::of(proposal), |it| it.accepted_loss(proposal))
     }
 
     /// Returns the newest replicated position that `agent` signed.
@@ -77,7 +84,7 @@ pub(crate) fn refusal<'p>(
     let accepted = if mutant::is("accepted-loss-ignored") {
         AcceptedLoss::Any
     } else {
-        AcceptedLoss::of(proposal)
+        charter.accepted_loss(proposal)
     };
     proposal.executor.iter().find_map(|agent| {
         let own = preflights.clone().find(|signed| signed.statement.agent == *agent);

@@ -6,7 +6,7 @@ use quorate_attest::{
     agent_statement::Observe,
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
-    preflight::{self, AcceptedLoss, Preflight, Purpose},
+    preflight::{self, Preflight, Purpose},
     proposal::Proposal,
     signed::Signed,
     text::Statement as _,
@@ -57,7 +57,7 @@ impl Executors for Context {
         authority::check_operator(&self.handle, Some(&proposal.proposer)).map_err(|no| *no)?;
         let results = self.presence.dry_run(&proposal);
         self.activity.rouse(Some(&proposal.cluster));
-        let accepted = AcceptedLoss::of(&proposal);
+        let accepted = self.machine(|machine| machine.state().accepted_loss(&proposal))?;
         let run = |agent: &KeyName| {
             let (state, heard) = self.presence.liveness(agent);
             pb::DryRun {
@@ -112,7 +112,7 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
         let proposal = open.proposal();
         let passes = |signed: &Signed<Preflight>| {
             signed.statement.agent == *agent
-                && signed.statement.permits(AcceptedLoss::of(proposal)).is_ok()
+                && signed.statement.permits(state.accepted_loss(proposal)).is_ok()
         };
         proposal.executor.contains(agent)
             && preflight::is_required(ledger.charter(), proposal)

@@ -34,7 +34,9 @@ pub(super) const DETAIL_BYTES_MAX: usize = 1_024;
 const CHAIN_MAX: usize = 64;
 
 const NOT_ROLLED_BACK: &str = "harmful, not rolled back";
-const UNCONFIRMED_HARM: &str = "harmful for too few parties; only their hosts lift the ban";
+const UNCONFIRMED_HARM: &str = "harmful for too few parties";
+/// The consequence of that for a ban.
+const OWN_BAN_LIFTED: &str = "only their hosts lift the ban";
 /// The cause of a void that is no cancellation.
 const REFUSED: &str = "coordinators refused to certify it, because of a veto, a newer fact or their \
                        clocks; if it is still needed, propose it again";
@@ -59,7 +61,7 @@ impl LocatedDecision {
 #[derive(Default)]
 struct RollbackRules {
     at_first_harm: bool,
-    /// The charter of a ban among parties, which says whose reports of harm are enough.
+    /// The charter of an action among parties, which says whose reports of harm are enough.
     parties: Option<Box<Charter>>,
     /// The executors that a re-issue does not wait for.
     spared: BTreeSet<KeyName>,
@@ -71,7 +73,7 @@ impl RollbackRules {
         let at_first_harm = charter.rolls_back_at_first_harm(proposal.kind);
         Self {
             at_first_harm,
-            parties: (at_first_harm && charter.has_parties()).then(|| Box::new(charter.clone())),
+            parties: charter.has_parties().then(|| Box::new(charter.clone())),
             spared: spared.cloned().collect(),
         }
     }
@@ -86,9 +88,16 @@ impl RollbackRules {
 
     /// Returns whether `placed` has reports of harm, but from too few parties for a rollback.
     fn is_harm_unconfirmed(&self, placed: &LocatedDecision) -> bool {
-        let harm = placed.reports().filter(|report| report.effect == Effect::Harmful);
-        let reporters = harm.map(|report| &report.agent);
-        placed.has_harm() && self.parties.as_ref().is_some_and(|it| !it.confirms_harm(reporters))
+        let with = |effect| {
+            let reports = placed.reports().filter(|report| report.effect == effect);
+            BTreeSet::from_iter(reports.map(|report| report.agent.clone()))
+        };
+        let is_too_few = |charter: &Charter| {
+            let kind = placed.decision.proposal.kind;
+            !charter.orders_rollback(kind, &with(Effect::Harmful), &with(Effect::Effective))
+        };
+        let is_at_stake = self.at_first_harm || placed.decision.proposal.rollback().is_some();
+        placed.has_harm() && is_at_stake && self.parties.as_deref().is_some_and(is_too_few)
     }
 
     /// Returns whether every report that the `rollback` of `harm` waits for is in.
@@ -155,7 +164,8 @@ impl Context {
             causes = self.harm_and_rollback(placed, rollback.as_ref()).await;
             shown.set_state(DecisionState::Harmful);
         } else if rules.is_harm_unconfirmed(placed) {
-            UNCONFIRMED_HARM.clone_into(&mut shown.outcome);
+            let rest = if kind == Kind::BanPeer { OWN_BAN_LIFTED } else { "not rolled back" };
+            shown.outcome = format!("{UNCONFIRMED_HARM}; {rest}");
         } else if shown.state() == DecisionState::Effective
             && let Some(param) = placed.decision.proposal.single(ACCEPT_LOSS_PARAM)
             && param.value.as_str() != "0"

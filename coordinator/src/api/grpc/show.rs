@@ -7,7 +7,6 @@ use quorate_attest::{
     id::{ClusterId, KeyName, MemberId},
     log_time::{LogTime, Span},
     operator_statement::{Pause, Scope},
-    preflight::AcceptedLoss,
     proposal::Proposal,
     quorum::{Tally, TallyResult},
     text::Statement as _,
@@ -223,8 +222,8 @@ pub(crate) fn open_proposal(
         let note = |verdict| open.note(verdict).map(|note| note.to_bytes()).unwrap_or_default();
         shown.approve_note = note(VoteChoice::Approve);
         shown.reject_note = note(VoteChoice::Reject);
-        let evaluated =
-            |signed| pb::Preflight::evaluated(signed, AcceptedLoss::of(open.proposal()));
+        let accepted = machine.state().accepted_loss(open.proposal());
+        let evaluated = |signed| pb::Preflight::evaluated(signed, accepted);
         shown.preflights = machine.state().preflights(&open.id()).iter().map(evaluated).collect();
         size_limit::fit_preflights(&mut shown.preflights);
     }

@@ -7,7 +7,7 @@ use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
     log_time::{LogTime, Span},
-    preflight::{self, AcceptedLoss},
+    preflight,
     proposal::Proposal,
     reading::Cause,
     remediation::{Class, Kind},
@@ -136,7 +136,8 @@ fn topic<'a>(scene: &Inputs, ledger: &'a Ledger, open: &OpenProposal) -> Topic<'
 }
 
 fn cost(scene: &Inputs, id: ProposalId, proposal: &Proposal) -> Option<Cost> {
-    let (accepted, signed) = (AcceptedLoss::of(proposal), scene.machine.state().preflights(&id));
+    let state = scene.machine.state();
+    let (accepted, signed) = (state.accepted_loss(proposal), state.preflights(&id));
     let preflights: Vec<_> =
         signed.iter().map(|it| pb::Preflight::evaluated(it, accepted)).collect();
     Cost::of(proposal, &preflights, scene.now.get())

@@ -28,7 +28,7 @@ use crate::member::wait::Wait;
 
 const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
 const TO: &str = "the standby to promote; by default the most advanced one";
-const LOSS: &str = "the acknowledged data that may be lost; by default none that is known";
+const LOSS: &str = "the acknowledged data that may be lost; by default none";
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::Failover, Kind::ActivateRegion],
@@ -162,6 +162,17 @@ impl Promote {
         survey.is_silent(accepts, |_| true)
     }
 
+    /// Returns the loss that the text of `action` states, or else the one that the charter allows.
+    fn accepted_loss(&self, action: &Action) -> AcceptedLoss {
+        let view = self.fence.agent.view();
+        match (action.param(ACCEPT_LOSS_PARAM), view.history(), self.fence.agent.readings()) {
+            (None, Some(log), Some(own)) => {
+                AcceptedLoss::UpTo(log.charter().failover_loss(&own.cluster))
+            }
+            _ => AcceptedLoss::among(&action.params),
+        }
+    }
+
     /// Checks that the promotion of `next` loses no more than `action` accepts.
     async fn check_loss(
         &self,
@@ -170,7 +181,7 @@ impl Promote {
         next: (&ReplicationSurvey, &MemberId),
     ) -> Result<(), Execution> {
         let loss = loss::measure((&self.group, &self.fence), lost, next).await;
-        let accepted = AcceptedLoss::among(&action.params);
+        let accepted = self.accepted_loss(action);
         // The preflight of an irreversible kind has judged what is unknown, before the hosts went off.
         let is_judged = action.kind == Kind::ActivateRegion;
         if accepted.covers(Loss { has_unknown: loss.has_unknown && !is_judged, ..loss }) {

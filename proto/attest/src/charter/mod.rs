@@ -12,6 +12,7 @@ mod enforcers;
 mod hosts;
 mod limits;
 mod line;
+mod loss;
 mod parties;
 mod party_checks;
 mod reach;
@@ -39,6 +40,7 @@ pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
 };
+pub use loss::FAILOVER_LOSS_RULE;
 pub use parties::Party;
 pub use reach::{CharterWarning, Missing};
 pub use roster::{BAN_CAP_FAULTS, QuorumKind};
@@ -250,8 +252,7 @@ impl Charter {
         if !self.is_v5() {
             return policy;
         }
-        let majority = u32::try_from(self.full_operators().count() / 2 + 1).unwrap_or(u32::MAX);
-        ClassPolicy { operators: policy.operators.max(majority), ..policy }
+        ClassPolicy { operators: policy.operators.max(self.full_majority()), ..policy }
     }
 
     /// Returns the policy for amendments.

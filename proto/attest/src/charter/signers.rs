@@ -10,7 +10,7 @@ use crate::key::VerifierKey;
 use crate::mutant;
 use crate::note::SignatureLine;
 use crate::proposal::{Proposal, Target};
-use crate::remediation::Class;
+use crate::remediation::{Class, Kind};
 
 impl Charter {
     /// Returns whether `name` is an operator that may do more than vote.
@@ -27,6 +27,11 @@ impl Charter {
     /// Returns the names of the operators with full rights.
     pub fn full_operators(&self) -> impl Iterator<Item = &KeyName> {
         self.operator.iter().map(|line| line.key.name()).filter(|name| self.has_full_rights(name))
+    }
+
+    /// Returns the smallest number that is more than half of the operators with full rights.
+    pub(crate) fn full_majority(&self) -> u32 {
+        u32::try_from(self.full_operators().count() / 2 + 1).unwrap_or(u32::MAX)
     }
 
     /// Counts the operators with full rights among `names`. With parties, it counts their parties.
@@ -94,6 +99,24 @@ impl Charter {
             return reporters.into_iter().next().is_some();
         }
         self.includes_honest_party(reporters)
+    }
+
+    /// Returns whether the reports of the executors `harmed` order the rollback of a `kind`, where the
+    /// executors `effective` have succeeded. From rules version 5, f parties take back only their own work,
+    /// and never that of another party (*consent*).
+    pub fn orders_rollback(
+        &self,
+        kind: Kind,
+        harmed: &BTreeSet<KeyName>,
+        effective: &BTreeSet<KeyName>,
+    ) -> bool {
+        if !self.has_parties() || self.confirms_harm(harmed) {
+            return true;
+        }
+        kind != Kind::BanPeer
+            && (!self.is_v5()
+                || self.parties_of(effective).is_subset(&self.parties_of(harmed))
+                || mutant::is("one-party-rolls-back"))
     }
 
     /// Returns whether two keys belong to one party. Without parties, all keys do.

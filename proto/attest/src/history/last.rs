@@ -10,10 +10,13 @@
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::History;
+use crate::charter::Charter;
 use crate::id::{ClusterId, ProposalId, Word};
 use crate::leaf::{Decision, Void};
 use crate::log_time::{LogTime, Span};
+use crate::mutant;
 use crate::number::DecisionNumber;
+use crate::remediation::Kind;
 
 /// How long an undo may be overdue: 30 days.
 const KEPT: Span = Span::from_secs(30 * 24 * 60 * 60);
@@ -34,6 +37,18 @@ pub(super) struct LastUpdate {
     pub(super) last: LastOn,
 }
 
+impl Charter {
+    /// Returns whether an action of `kind` leaves a pending undo of its target in place (rules version
+    /// 5). Only an action that takes the target out or brings it back replaces the undo, and a
+    /// promotion, after which the old primary must stay out.
+    pub fn keeps_undo(&self, kind: Kind) -> bool {
+        let replaces = kind.takes_out()
+            || kind.ends_outage_of().is_some()
+            || matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::Readmit);
+        self.is_v5() && !replaces && !mutant::is("any-action-drops-an-undo")
+    }
+}
+
 impl History {
     /// Returns the newest decision on a target whose undo is pending or overdue by at most 30 days.
     /// With `None`, no undo of this target may run.
@@ -46,6 +61,9 @@ impl History {
         decision: &Decision,
         proposal: ProposalId,
     ) -> Option<LastUpdate> {
+        if self.charter.keeps_undo(decision.proposal.kind) {
+            return None;
+        }
         let until = match decision.proposal.ttl() {
             Some(ttl) => decision.expires.saturating_add(ttl).saturating_add(KEPT),
             // Kept for as long as the decision before it.

@@ -36,6 +36,7 @@ mod start;
 mod stored;
 mod supersede;
 mod texts;
+mod tokens;
 mod v3;
 mod veto;
 mod void;
@@ -379,6 +380,7 @@ impl History {
         match change {
             Change::Charter(charter) => {
                 self.note_former_ages(&charter);
+                self.note_incarnation(&charter);
                 self.reset_time(&charter);
                 self.amend_hosts(&charter);
                 self.settle(&charter);

@@ -99,12 +99,13 @@ impl History {
         Ok(Change::Cluster { cluster, history, ended: None, changed })
     }
 
-    /// Returns whether all executors of a ban have reported, and too few parties have confirmed harm
-    /// in its epoch (*consent*).
+    /// Returns whether all executors have reported, and too few parties have confirmed harm. For a ban,
+    /// they must have done so in its epoch (*consent*).
     fn ends_without_rollback(&self, slot: &Slot) -> bool {
+        let is_outdated = slot.kind == Kind::BanPeer && slot.epoch != self.epoch();
         self.charter.has_parties()
-            && slot.kind == Kind::BanPeer
             && slot.awaited.is_empty()
-            && (slot.epoch != self.epoch() || !self.charter.confirms_harm(&slot.harmful))
+            && (is_outdated
+                || !self.charter.orders_rollback(slot.kind, &slot.harmful, &slot.effective))
     }
 }

@@ -58,4 +58,5 @@ sections! {
     4 => absences: super::second_choice::Absences,
     5 => starts: super::start::Starts,
     9 => false_alarms: super::false_alarm::FalseAlarms,
+    10 => incarnations: super::tokens::Incarnations,
 }

@@ -80,8 +80,12 @@ pub enum AcceptedLoss {
 }
 
 impl AcceptedLoss {
-    /// Reads it from a proposal. A text without the parameter accepts no known loss; one whose
-    /// parameter is unreadable or repeated accepts no loss at all.
+    /// Reads what the text of a proposal says. Without the parameter it accepts nothing, except that a
+    /// declaration gives up the unknown tail of the members that it names. An unreadable or repeated
+    /// parameter accepts nothing.
+    ///
+    /// A charter may allow more, so a measured loss is judged by
+    /// [`Charter::accepted_loss`](crate::charter::Charter::accepted_loss).
     pub fn of(proposal: &Proposal) -> Self {
         Self::among(&proposal.param)
     }
@@ -89,7 +93,10 @@ impl AcceptedLoss {
     /// Reads it from the parameters of a proposal, like [`Self::of`].
     pub fn among(params: &[Param]) -> Self {
         let mut stated = params.iter().filter(|param| param.key.as_str() == ACCEPT_LOSS_PARAM);
-        let Some(param) = stated.next() else { return Self::UpTo(Loss::UNKNOWN) };
+        let Some(param) = stated.next() else {
+            let declares = params.iter().any(|param| param.key.as_str() == "survivor");
+            return Self::UpTo(if declares { Loss::UNKNOWN } else { Loss::NONE });
+        };
         let is_single = param.extra.is_none() && stated.next().is_none();
         param.value.as_str().parse().ok().filter(|_| is_single).unwrap_or(Self::UpTo(Loss::NONE))
     }

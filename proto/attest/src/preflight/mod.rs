@@ -40,9 +40,11 @@ pub const REQUEST_CHECK: &str = "request";
 /// loss already counts the fall, but no proposer accepts that count by default.
 pub const FALLEN_CHECK: &str = "fallen-survivor";
 
-/// Returns whether `charter` requires a passing preflight before `proposal` is decided.
+/// Returns whether `charter` requires a passing preflight before `proposal` is decided: it is
+/// irreversible, or it asks the operators to accept a loss, which they must see before they vote.
 pub fn is_required(charter: &Charter, proposal: &Proposal) -> bool {
     charter.is_v2() && proposal.kind.class() == Class::Irreversible
+        || charter.needs_operators_for_loss(proposal)
 }
 
 /// Escapes everything but printable ASCII, and cuts the result to `max` bytes with a visible mark.

@@ -272,3 +272,26 @@ fn an_incarnation_needs_the_new_charters_operators_too() {
     world.append(&Leaf::Incarnation(signed(statement, &both))).unwrap();
     world.append(&Leaf::Charter(signed(charter, &both))).unwrap();
 }
+
+#[test]
+fn a_decision_keeps_the_token_of_its_own_incarnation() {
+    let mut world = World::new();
+    let mut tokens = Vec::new();
+    for decisions in [2, 0, 1] {
+        for _ in 0..decisions {
+            let decision = world.decide();
+            world.finish(&decision);
+            tokens.push(decision.token());
+        }
+        let mut charter = reborn(&world);
+        charter.origin.salt = [decisions; 16];
+        charter.set_version(quorate_attest::charter::Version::V5);
+        let statement = incarnation(&world, &charter);
+        world.append(&Leaf::Incarnation(signed(statement, &OPERATORS))).unwrap();
+        world.append(&Leaf::Charter(signed(charter, &OPERATORS))).unwrap();
+    }
+    let newest = world.decide();
+    tokens.push(newest.token());
+    let found = tokens.iter().map(|it| world.history.token_of(&newest.cluster, it.number));
+    assert_eq!(Vec::from_iter(found.map(|it| it.to_string())), ["1.1", "1.2", "3.3", "4.4"]);
+}

@@ -1,12 +1,13 @@
 //! *single-effect*: an undo outside the slot can see whether its target was changed since.
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Version;
 use quorate_attest::history::{History, LastOn};
 use quorate_attest::leaf::{Decision, Leaf, VoidCause};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 
-use crate::fixture::World;
+use crate::fixture::{World, charter};
 
 const DAY: u64 = 24 * 60 * 60;
 
@@ -124,4 +125,20 @@ fn a_decision_is_the_last_change_if_any_of_its_executors_acted() {
         world.report(&both, agent, Answer::Applied, effect);
     }
     assert_eq!(last(&world.history, &proposal), on(&both));
+}
+
+#[test]
+fn under_version_5_only_another_restriction_or_its_end_replaces_an_undo() {
+    let mut charter = charter();
+    charter.set_version(Version::V5);
+    let mut world = World::with(charter);
+    let proposal = isolate(&mut world);
+    let isolated = world.decide_on(&proposal);
+    world.finish(&isolated);
+    let restart = world.decide();
+    world.finish(&restart);
+    assert_eq!(last(&world.history, &proposal), on(&isolated));
+    let failover = world.proposal(Kind::Failover);
+    let failover = world.decide_on(&failover);
+    assert_eq!(last(&world.history, &proposal), on(&failover));
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::{fs, process};
 
+use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::charter::{Charter, OperatorLine, Version};
 use quorate_attest::export::{ExportVerifier, Root};
@@ -306,4 +307,47 @@ fn only_a_party_itself_adds_a_key_under_its_name() {
     world
         .append(&Leaf::Charter(signed(next, &[ANA, BEN, DARA])))
         .expect("a removal needs no consent");
+}
+
+#[test]
+fn one_partys_report_of_harm_takes_back_no_other_partys_work() {
+    use Effect::{Effective, Harmful, Ineffective};
+    for (version, effects, is_rolled_back) in [
+        (Version::V4, [Harmful, Effective, Effective], true),
+        (Version::V5, [Harmful, Effective, Effective], false),
+        (Version::V5, [Effective, Harmful, Harmful], true),
+        (Version::V5, [Ineffective, Ineffective, Harmful], true),
+    ] {
+        let mut charter = four();
+        charter.set_version(version);
+        let mut world = World::with(charter);
+        let agents = ["agent/neo-1", "agent/neo-2", "agent/neo-3"];
+        let proposal = Proposal {
+            executor: agents.map(key_name).into(),
+            param: vec![format!("rollback {}", Digest::of(b"back")).parse().unwrap()],
+            ..world.proposal(Kind::Throttle)
+        };
+        let decision = world.decide_on(&proposal);
+        for (agent, effect) in agents.into_iter().zip(effects) {
+            world.report(&decision, agent, Answer::Applied, effect);
+        }
+        let slot = world.history.cluster(&proposal.cluster).unwrap().slot();
+        let is_due = slot.map(quorate_attest::history::Slot::is_rollback_due);
+        assert_eq!(is_due, is_rolled_back.then_some(true), "{version} {effects:?}");
+    }
+}
+
+#[test]
+fn a_permit_needs_so_many_operators_that_one_has_a_part_in_any_declaration() {
+    let mut charter = charter();
+    charter.set_version(Version::V5);
+    add_operator(&mut charter, "site-d", DARA);
+    let mut world = World::with(charter);
+    let ban = ban(&mut world);
+    let member = ban.target_member().unwrap();
+    let nonce = Nonce::from_bytes([1; 16]);
+    let permit = StartRequest::new(&world.history, &ban.cluster, &member, nonce).permit();
+    let check = |by: &[&str]| permit_signers(&signed(permit.clone(), by), world.history.charter());
+    assert_eq!(check(&[ANA, BEN]).unwrap_err().to_string(), "2 of 3 operators have signed it");
+    check(&[ANA, BEN, DARA]).unwrap();
 }

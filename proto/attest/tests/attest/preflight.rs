@@ -1,10 +1,12 @@
 //! Preflights: their bounds, and the comparison of a loss with the accepted one.
 
+use quorate_attest::charter::Version;
 use quorate_attest::preflight::{
     AcceptedLoss, CHECKS_MAX, Check, CheckResult, Loss, MemberPosition, POSITIONS_MAX, Preflight,
-    Purpose, WARNINGS_MAX, printable,
+    Purpose, WARNINGS_MAX, is_required, printable,
 };
-use quorate_attest::remediation::Kind;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::signed::Signed;
 
 use crate::fixture::{World, at, charter, key_name, signed};
@@ -71,7 +73,7 @@ fn an_accepted_loss_covers_no_larger_and_no_unknown_one() {
         (&["unknown"], [true, false, false, true, false]),
         (&["40+unknown"], [true, true, false, true, true]),
         (&["any"], [true; 5]),
-        (&[], [true, false, false, true, false]),
+        (&[], [true, false, false, false, false]),
         (&["lots"], [true, false, false, false, false]),
         (&["any", "40"], [true, false, false, false, false]),
     ] {
@@ -84,6 +86,42 @@ fn an_accepted_loss_covers_no_larger_and_no_unknown_one() {
             covered,
             "{params:?}"
         );
+    }
+}
+
+#[test]
+fn only_operators_or_the_charters_line_for_an_automatic_failover_accept_a_loss() {
+    let (agent, operator) = ("agent/neo-1", "operator/ana");
+    for (version, line, kind, proposer, param, accepted, needs_operators) in [
+        (Version::V4, None, Kind::Failover, agent, None, "unknown", false),
+        (Version::V4, None, Kind::Failover, operator, Some("accept-loss 4"), "4", false),
+        (Version::V5, None, Kind::Failover, agent, None, "0", false),
+        (Version::V5, None, Kind::Failover, agent, Some("accept-loss unknown"), "unknown", true),
+        (Version::V5, None, Kind::WipeMember, operator, None, "0", false),
+        (Version::V5, None, Kind::DeclareDead, operator, Some("survivor neo-1"), "unknown", true),
+        (Version::V5, None, Kind::UnisolateMember, operator, Some("accept-loss 4"), "4", true),
+        (Version::V5, Some("unknown"), Kind::Failover, agent, None, "unknown", false),
+        (Version::V5, Some("9+unknown"), Kind::Failover, agent, Some("accept-loss 9"), "9", false),
+        (Version::V5, Some("unknown"), Kind::Failover, agent, Some("accept-loss 9"), "9", true),
+        (Version::V5, Some("unknown"), Kind::Failover, operator, None, "0", false),
+        (Version::V5, Some("unknown"), Kind::Restart, agent, None, "0", false),
+    ] {
+        let param = Vec::from_iter(param.map(|it| it.parse().unwrap()));
+        let proposal =
+            Proposal { proposer: key_name(proposer), param, ..World::new().proposal(kind) };
+        let mut charter = charter();
+        charter.set_version(version);
+        if let Some(loss) = line {
+            charter.set_failover_loss(&proposal.cluster, loss.parse().unwrap());
+        }
+        let case = format!("{version} {line:?} {kind} {proposer} {:?}", proposal.param);
+        assert_eq!(charter.accepted_loss(&proposal).to_string(), accepted, "{case}");
+        assert_eq!(charter.needs_operators_for_loss(&proposal), needs_operators, "{case}");
+        if kind.class() != Class::Irreversible {
+            assert_eq!(is_required(&charter, &proposal), needs_operators, "{case}");
+            let operators = charter.policy_of(&proposal).unwrap().operators;
+            assert_eq!(operators == 2, needs_operators, "{case}");
+        }
     }
 }
 

@@ -10,7 +10,9 @@
 //! copy loses nothing, and a read-only file still counts.
 //!
 //! An operator's guard also keeps the text of every declaration that the key approved, and refuses
-//! an emergency permit for a member that one of them lists (*dead-stays-dead*).
+//! an emergency permit for a member that one of them lists. In turn it keeps every permit, and while a
+//! gate may still accept one, it refuses a declaration that only attests that member's stop
+//! (*dead-stays-dead*).
 
 mod file;
 
@@ -19,16 +21,18 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use quorate_attest::declaration::Declaration;
+use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
 use quorate_attest::incarnation::{Release, Suspension};
 use quorate_attest::key::{SignRefused, SigningKey, VerifierKey};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::Incarnation;
-use quorate_attest::offline_start::StartRequest;
+use quorate_attest::offline_start::{PERMIT_LIFETIME, StartRequest};
 use quorate_attest::operator_statement::{IncarnationStatement, Override};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
@@ -44,6 +48,8 @@ use quorate_attest::shell;
 pub const GUARD_DIR: &str = "QUORATE_GUARD_DIR";
 /// The first word of the question whose text is an approved declaration.
 const DECLARATION: &str = "declaration";
+/// The first word of the question whose text is the request of a signed permit.
+const PERMIT: &str = "permit";
 /// The first word of the question whose text is a signed incarnation.
 const INCARNATION: &str = "incarnation";
 
@@ -78,6 +84,13 @@ pub enum GuardError {
         /// The declaration.
         proposal: ProposalId,
     },
+    /// This key signed a permit with which a member of the declaration may still start.
+    #[error(
+        "this key signed a permit with which the gate of {member} can start it until {}, and the \
+         declaration only attests that {member} is stopped; that start would form a second cluster",
+        until.utc()
+    )]
+    Permitted { member: MemberId, until: LogTime },
     /// The guard has allowed the statement and recorded it, but the key has refused.
     #[error(transparent)]
     Key(#[from] SignRefused),
@@ -147,7 +160,7 @@ impl Guard {
     }
 
     /// Signs an operator's vote on `proposal`. An approved declaration is recorded too, for
-    /// [`Self::sign_permit`].
+    /// [`Self::sign_permit`], and is refused while a permit of this key contradicts it.
     ///
     /// # Errors
     /// [`GuardError`]; nothing was released.
@@ -157,13 +170,48 @@ impl Guard {
         proposal: &Proposal,
         verdict: VoteChoice,
     ) -> Result<Signed<Vote>, GuardError> {
-        let vote = self.sign_vote(signer, Vote::on(proposal, verdict))?;
-        // Only now: a declaration that the key has refused must not block its permits.
-        if verdict == VoteChoice::Approve && Declaration::declares(proposal) {
-            let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
-            self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
+        let vote = Vote::on(proposal, verdict);
+        if verdict != VoteChoice::Approve || !Declaration::declares(proposal) {
+            return self.sign_vote(signer, vote);
         }
+        self.check_no_permit(proposal)?;
+        let vote = self.sign_vote(signer, vote)?;
+        // Only now: a declaration that the key has refused must not block its permits.
+        let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
+        self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
+        // Another process may have signed a permit before that record.
+        self.check_no_permit(proposal)?;
         Ok(vote)
+    }
+
+    /// Checks that no permit of this key can still start a member of the declaration `proposal`. A
+    /// signed stop holds the member, and no permit survives on a host that is off.
+    fn check_no_permit(&self, proposal: &Proposal) -> Result<(), GuardError> {
+        let is_attested = |how: &How| matches!(how, How::Attest(how) if how != STAYS_OFF);
+        let attested = Declaration::hows(proposal).filter(|(_, how)| is_attested(how));
+        let attested = BTreeSet::from_iter(attested.map(|(member, _)| member));
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+        for one in self.locked()? {
+            for (line, entry) in &one.entries {
+                let mut words = entry.question.split(' ');
+                if words.next() != Some(PERMIT) {
+                    continue;
+                }
+                let damaged = || failed(&one.path, GuardFileFault::Line(*line));
+                let until = words.nth(1).and_then(|word| word.parse::<LogTime>().ok());
+                let until = until.ok_or_else(damaged)?;
+                let request = StartRequest::parse(&entry.text).map_err(|_| damaged())?;
+                if now < u128::from(until.get())
+                    && request.origin.network == proposal.origin.network
+                    && request.cluster == proposal.cluster
+                    && attested.contains(&request.member)
+                    && !mutant::is("guard-forgets-permits")
+                {
+                    return Err(GuardError::Permitted { member: request.member, until });
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Signs an emergency permit, unless this key approved a declaration that lists the member and
@@ -172,7 +220,7 @@ impl Guard {
     /// A gate that knows how the declaration ended enforces the result itself: it refuses while the
     /// member is tombstoned, and after a readmission it starts only in the readmitted directory.
     /// If the gate does not know, `other_log`, verified by another agent, can show that the
-    /// declaration ended undecided.
+    /// declaration ended undecided. The permit is recorded as signed `now`.
     ///
     /// # Errors
     /// [`GuardError`]; nothing was signed.
@@ -181,9 +229,10 @@ impl Guard {
         signer: &dyn SigningKey,
         request: &StartRequest,
         other_log: Option<&History>,
+        now: LogTime,
     ) -> Result<Signed<Override>, GuardError> {
-        // The files stay locked until the permit is signed, so that no approval comes between.
-        let files = self.locked()?;
+        // The files stay locked until the permit is recorded, so that no approval comes between.
+        let mut files = self.locked()?;
         let entries = files.iter().flat_map(|one| one.entries.iter().map(move |it| (one, it)));
         for (one, (line, entry)) in entries {
             if !entry.question.starts_with(DECLARATION) {
@@ -201,7 +250,12 @@ impl Guard {
                 return Err(GuardError::DeclaredDead { member, proposal: proposal.id() });
             }
         }
-        Ok(Signed::by(signer, request.permit())?)
+        let permit = Signed::by(signer, request.permit())?;
+        let until = now.saturating_add(PERMIT_LIFETIME);
+        let question = format!("{PERMIT} {} {until} -", request.nonce);
+        complete(&mut files, Some(Entry { question, text: request.text() }))?;
+        self.commit(&files)?;
+        Ok(permit)
     }
 
     /// Signs an incarnation, unless another successor of the old origin was signed that `release` does
@@ -465,7 +519,6 @@ fn question_of_origin(old: &Origin, attempt: u64) -> String {
 #[cfg(test)]
 mod tests {
     use quorate_attest::key::{NoteSigner, SecretKey};
-    use quorate_attest::log_time::LogTime;
     use quorate_attest::number::Epoch;
     use zeroize::Zeroizing;
 

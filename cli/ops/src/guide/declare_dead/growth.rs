@@ -148,7 +148,7 @@ impl Guide<'_> {
         let mut intent =
             Intent::new(Kind::Readmit, target.clone(), &self.cluster, "back to full size");
         intent.rejoin.join = agenda.advises(|it| matches!(it, Operation::Rejoin(_)));
-        // A text without a limit accepts an unknown loss, which a later preflight may still find.
+        // A limit that allows an unknown loss is left out, so that the text states only what is found.
         intent.accept_loss = self.args.accept_loss.filter(|limit| !limit.covers(Loss::UNKNOWN));
         let (key, _) = self.keys()?.swap_remove(0);
         let mut confirm = self.consent(&target, &Attested::NONE)?;
