@@ -16,8 +16,10 @@ use super::{BackupError, is_name};
 use crate::transport::{Access, Server, secret};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest silence within a request.
+/// The longest silence of the service. It counts from the start of a request, also during an upload.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// The lowest speed at which each part of an upload may be sent.
+const UPLOAD_BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 
 /// The table `[adapter.data.s3]`.
 #[derive(Debug, Clone, Deserialize)]
@@ -36,6 +38,7 @@ pub(in crate::remediations::data) struct S3Table {
 pub(super) struct Connection {
     region: String,
     server: Server,
+    read_timeout: Duration,
     /// `None` selects a role.
     credentials_file: Option<PathBuf>,
     metadata_endpoint: Option<Server>,
@@ -57,14 +60,18 @@ impl HttpConnector for Connector {
 
 impl Connector {
     /// Returns a client with the TLS settings of `server`.
-    fn new(server: &Server, proxy: Option<&Server>) -> Result<Self, BackupError> {
+    fn new(
+        server: &Server,
+        proxy: Option<&Server>,
+        read_timeout: Duration,
+    ) -> Result<Self, BackupError> {
         let tls = server.client_config("http/1.1").map_err(|why| setting("tls", why))?;
         let mut http = reqwest::Client::builder()
             .use_preconfigured_tls(tls)
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())
             .connect_timeout(CONNECT_TIMEOUT)
-            .read_timeout(READ_TIMEOUT);
+            .read_timeout(read_timeout);
         if let Some(proxy) = proxy {
             let proxy = reqwest::Proxy::all(proxy.url("http"));
             http = http.proxy(proxy.map_err(|why| setting("proxy", why))?);
@@ -111,12 +118,19 @@ impl Connection {
         let optional = |key, url: Option<String>| url.map(|url| origin(key, &url)).transpose();
         Ok(Self {
             region,
+            read_timeout: READ_TIMEOUT,
             server: origin("s3.endpoint", &url)?,
             credentials_file: table.credentials_file.map(|file| base.join(file)),
             metadata_endpoint: optional("s3.metadata_endpoint", table.metadata_endpoint)?,
             proxy: optional("s3.proxy", table.proxy)?,
             tls: (base.to_owned(), table.tls),
         })
+    }
+
+    /// Returns a connection that allows the time to send a part of `bytes`.
+    pub(super) fn for_parts(&self, bytes: usize) -> Self {
+        let sending = Duration::from_secs(bytes as u64 / UPLOAD_BYTES_PER_SECOND_MIN);
+        Self { read_timeout: READ_TIMEOUT + sending, ..self.clone() }
     }
 
     /// Returns a builder for a client of `bucket`, with credentials.
@@ -145,7 +159,7 @@ impl Connection {
         Ok(builder
             .with_endpoint(server.url("http"))
             .with_disable_bulk_delete(true)
-            .with_http_connector(Connector::new(&server, self.proxy.as_ref())?))
+            .with_http_connector(Connector::new(&server, self.proxy.as_ref(), self.read_timeout)?))
     }
 
     /// Returns the source of a role's credentials. Its own client trusts the system's roots.
@@ -185,7 +199,8 @@ impl Connection {
             builder = builder.with_config(Setting::StsEndpoint, sts.url("http"));
             proxy = variable(Setting::WebIdentityTokenFile).and(self.proxy.as_ref());
         }
-        let client = builder.with_http_connector(Connector::new(&sts, proxy)?).build();
+        let client =
+            builder.with_http_connector(Connector::new(&sts, proxy, READ_TIMEOUT)?).build();
         Ok(client.map_err(|why| setting("credentials", why))?.credentials().clone())
     }
 }
@@ -246,6 +261,13 @@ mod tests {
         ] {
             assert_eq!(connection(table).unwrap_err().0, key, "{table}");
         }
+    }
+
+    #[test]
+    fn the_part_of_a_terabyte_may_be_sent_at_a_megabit_per_second() {
+        let part = (1 << 40) / 9_000;
+        let limit = connection("credentials_file = 'f'").unwrap().for_parts(part).read_timeout;
+        assert!(limit.as_secs() * 125_000 > part as u64, "{limit:?}");
     }
 
     #[test]

@@ -80,7 +80,7 @@ impl Bucket {
     }
 
     fn key(&self, name: &str) -> Key {
-        Key::from(format!("{}/{name}", self.prefix))
+        self.prefix.clone().join(name)
     }
 
     fn failed(&self, verb: &'static str) -> impl Fn(object_store::Error) -> BackupError + use<> {
@@ -137,9 +137,10 @@ impl Bucket {
     ) -> BoxFuture<'a, Result<(), BackupError>> {
         Box::pin(async move {
             let (key, failed) = (self.key(name), self.failed("write to"));
-            let begun =
-                self.client_for_parts(&key).await?.put_multipart(&key).await.map_err(&failed)?;
             let part = usize::try_from(bytes / PARTS_MAX).unwrap_or(0).max(PART_BYTES_MIN);
+            let patient = Self { connection: self.connection.for_parts(part), ..self.clone() };
+            let begun =
+                patient.client_for_parts(&key).await?.put_multipart(&key).await.map_err(&failed)?;
             let mut upload = WriteMultipart::new_with_chunk_size(begun, part);
             let cause = loop {
                 match content.recv().await {
@@ -213,6 +214,14 @@ mod tests {
         let has_checksum = head.contains(";x-amz-checksum-sha256;");
         let is_accepted = !head.starts_with("put ") || has_checksum == LOCKED;
         is_accepted.then_some("<Result><UploadId>1</UploadId><ETag>1</ETag></Result>")
+    }
+
+    #[test]
+    fn objects_lie_under_the_prefix_that_is_listed() {
+        let table = toml::from_str("credentials_file = 'f'").unwrap();
+        let bucket = Bucket::new("backups/~zürich/50%", "demo", table, Path::new("")).unwrap();
+        assert_eq!(bucket.prefix.as_ref(), "~zürich/50%/demo");
+        assert_eq!(bucket.key("a.n1@1.tar").as_ref(), "~zürich/50%/demo/a.n1@1.tar");
     }
 
     #[tokio::test]
