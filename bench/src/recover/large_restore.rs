@@ -135,6 +135,8 @@ fn restore(guarded: &Guarded, digest: &str) -> Result<f64> {
     let (deployment, backup) = (&guarded.deployment, format!("--param=backup={digest}"));
     let mut words = vec!["proposal", "create", "restore-backup", "member:n2", &backup];
     words.extend(["--reason=benchmark", "--approve", "--confirm=cache", "--expect-answering=3"]);
+    // Random bytes have no contents to check.
+    words.push("--param=unverified=yes");
     let opened = deployment.json(&words);
     let id = opened["proposal"]["id"].as_str().with_context(|| format!("not opened: {opened}"))?;
     let vote =

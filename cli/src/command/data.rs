@@ -147,7 +147,11 @@ impl BackupView {
 
 impl View for BackupView {
     fn draw(&self, paper: &mut Paper) {
-        paper.toned(Tone::Good, "✔ verified by a test restore");
+        if self.verified {
+            paper.toned(Tone::Good, "✔ verified by a test restore");
+        } else {
+            paper.line("stored and read back, but NOT VERIFIED");
+        }
         paper.facts(&[
             ("backup", self.digest.clone()),
             ("member", self.member.clone()),
@@ -223,6 +227,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                 taken = showing(&progress, env, Box::pin(backups.take(&progress))) => taken?,
             };
             env.printer.print(&BackupView::of(backup))?;
+            backups.can_verify().unwrap_or_else(|why| env.printer.say(why));
         }
         Verb::List(args) => Box::pin(list(&args, env)).await?,
         Verb::Release(args) => {
@@ -244,6 +249,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             })?;
             let verifying = Box::pin(backups.verify(&backup, &progress));
             env.printer.explain(showing(&progress, env, verifying).await?.summary);
+            backups.can_verify().map_err(Failure::unverified)?;
             env.printer.print(&BackupView { verified: true, ..BackupView::of(backup) })?;
         }
     }
@@ -268,6 +274,9 @@ async fn list(args: &HostArgs, env: &Env) -> Result<(), Failure> {
         env.printer.say(format!("To see what a restore of {which} would lose:"));
         env.printer.say(format!("  {}", restore(&config, backup)));
         caveat.iter().for_each(|caveat| env.printer.say(caveat));
+        if backup.verified_ms.is_none() {
+            env.printer.say("Its contents were never checked, so it may not hold the data.");
+        }
     }
     Ok(())
 }
@@ -294,7 +303,10 @@ fn restore(config: &Config, backup: &Backup) -> String {
         let target = format!("member:{}", config.member);
         shell::quorate("proposal create restore-backup").argument(target)
     };
-    let command = command.option("--param", format_args!("backup={}", backup.digest));
+    let mut command = command.option("--param", format_args!("backup={}", backup.digest));
+    if backup.verified_ms.is_none() {
+        command = command.option("--param", "unverified=yes");
+    }
     let command = command.option("--cluster", &config.cluster).option("--reason", "data lost");
     command.flag("--dry-run").to_string()
 }

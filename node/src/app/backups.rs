@@ -77,7 +77,7 @@ impl Schedule {
     async fn run(&self) {
         let mut failures = Failures::default();
         let (mut pause, every) = (RETRY.0, self.backups.every());
-        let last = self.backups.last_verified().await.ok().flatten().and_then(|it| it.known_age());
+        let last = self.backups.last_intact().await.ok().flatten().and_then(|it| it.known_age());
         let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
         let (mut due, mut was_early, mut is_owed) = (after(first), false, false);
         loop {
@@ -126,7 +126,8 @@ impl Schedule {
         if is_wanted {
             taken = self.backups.take(&Progress::default()).await.map(|backup| {
                 let (digest, bytes) = (backup.digest, backup.manifest.archive_bytes);
-                tracing::info!(%digest, bytes, "backup taken and verified");
+                let state = if backup.verified_ms.is_some() { "and" } else { "but not" };
+                tracing::info!(%digest, bytes, "backup taken {state} verified");
             });
         }
         match self.backups.prune(self.pinned()).await {
@@ -162,7 +163,7 @@ impl Schedule {
             let own = self.recorder.agent.readings().and_then(|readings| readings.own());
             let fallen = own.filter(|it| it.highest.is_some()).and_then(|it| it.reading.position);
             let Some(position) = fallen else { continue };
-            let last = self.backups.last_verified().await.ok().flatten();
+            let last = self.backups.last_intact().await.ok().flatten();
             if last.is_some_and(|it| it.manifest.known_position() > Some(position)) {
                 return;
             }

@@ -36,10 +36,15 @@ fn is_overdue(backups: &Backups, age: Duration) -> bool {
     backups.every().is_some_and(|every| age > every.saturating_mul(2).saturating_add(GRACE))
 }
 
-/// Describes the `last` verified backup; an error if there is none, or none that is recent.
+/// Describes the `last` intact backup; an error if there is none, or none that is recent.
 fn recency(backups: &Backups, last: Option<&Backup>) -> Result<String, String> {
     let last = last.ok_or("the member has no verified backup")?;
-    let fact = format!("the last verified backup is {}", last.spoken_age());
+    let state = if last.verified_ms.is_some() {
+        "verified backup is"
+    } else {
+        "backup is not verified, and"
+    };
+    let fact = format!("the last {state} {}", last.spoken_age());
     if last.known_age().is_none_or(|age| is_overdue(backups, age)) { Err(fact) } else { Ok(fact) }
 }
 
@@ -66,7 +71,7 @@ pub(super) async fn report(
             Ok(())
         });
         let unreadable = read.await.err().map(|why| format!("the store cannot be read: {why}"));
-        let BackupState { last, fall, omission } = &state;
+        let BackupState { last, verified, fall, omission } = &state;
         let failed = failures.borrow().as_ref().map(|why| format!("the last backup failed: {why}"));
         if agent.is_unstarted() {
             started = Instant::now();
@@ -84,7 +89,7 @@ pub(super) async fn report(
         let problems = [fall.clone(), failed.or(unreadable).or(missing), omission.clone()];
         let problem = problems.into_iter().flatten().collect::<Vec<_>>().join(". Also, ");
         since = (!problem.is_empty()).then(|| since.unwrap_or_else(|| Clock::system().now()));
-        let dated = last.as_ref().filter(|it| it.known_age().is_some());
+        let dated = verified.as_ref().filter(|it| it.known_age().is_some());
         let taken = dated.and_then(|it| LogTime::new(it.manifest.created_ms).ok());
         link.set_backups(BackupStatus {
             every: backups.every().map(Into::into),
@@ -107,7 +112,12 @@ pub(in crate::app) async fn check(backups: &Backups) -> HostCheck {
         Ok(BackupState { fall: Some(why), .. } | BackupState { omission: Some(why), .. }) => {
             HostCheck::warning(NAME, why, "run `quorate data list` on that host")
         }
-        Ok(BackupState { last, .. }) => match recency(backups, last.as_ref()) {
+        Ok(BackupState { last, verified, .. }) => match recency(backups, last.as_ref()) {
+            Ok(fact) if last != verified => {
+                let fix =
+                    backups.can_verify().err().unwrap_or("run `quorate data verify` on that host");
+                HostCheck::warning(NAME, fact, fix)
+            }
             Ok(fact) => HostCheck::passed(NAME, fact),
             Err(fact) => HostCheck::warning(NAME, fact, NEXT),
         },

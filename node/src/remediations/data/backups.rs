@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
+use quorate_attest::mutant;
 use quorate_attest::reading::{Reading, Role};
 use quorate_platform::file;
 use tokio::time::Instant;
@@ -51,20 +52,22 @@ pub struct Backups {
 
 /// A test restore that passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verified {
+pub struct Tested {
     /// The checks that were made.
     pub summary: String,
     /// The time to fetch, unpack and check the backup.
     pub took: Duration,
-    /// The time at which it passed, in milliseconds since 1970.
-    pub time_ms: u64,
+    /// The time at which it passed, in milliseconds since 1970, if it has checked the contents.
+    pub verified_ms: Option<u64>,
 }
 
 /// The state of one member's backups.
 #[derive(Debug, Default)]
 pub(crate) struct BackupState {
-    /// The newest verified one.
+    /// The newest intact one.
     pub(crate) last: Option<Backup>,
+    /// The newest one whose contents were checked.
+    pub(crate) verified: Option<Backup>,
     /// The description of an unexplained fall.
     pub(crate) fall: Option<String>,
     /// The description of the backups that are damaged or cannot be read, whoever took them.
@@ -139,20 +142,32 @@ impl Backups {
         Ok(sound.iter().find(|backup| self.is_own(backup)).or(sound.first()).copied().cloned())
     }
 
-    /// Returns the newest verified backup of this agent's member.
-    pub async fn last_verified(&self) -> Result<Option<Backup>, BackupError> {
+    /// Checks that a test restore on this host examines the contents, and so verifies a backup.
+    ///
+    /// # Errors
+    /// It only compares the archive with its digest. The text has the next step.
+    pub fn can_verify(&self) -> Result<(), &'static str> {
+        let has_check = self.system.has("check") || self.system.snapshots().is_some();
+        let why = "nothing checks the contents of a backup; set `check` in [adapter.data] to a \
+                   command that fails unless QUORATE_DIR holds usable data";
+        (has_check || mutant::is("unchecked-backup-is-verified")).then_some(()).ok_or(why)
+    }
+
+    /// Returns the newest intact backup of this agent's member.
+    pub async fn last_intact(&self) -> Result<Option<Backup>, BackupError> {
         Ok(self.state().await?.last)
     }
 
     pub(crate) async fn state(&self) -> Result<BackupState, BackupError> {
         let catalog = self.catalog().await?;
-        let last = catalog.backups.iter().find(|it| self.is_own(it) && it.verified_ms.is_some());
+        let intact = || catalog.backups.iter().filter(|it| self.is_own(it) && it.is_intact);
+        let verified = intact().find(|it| it.verified_ms.is_some()).cloned();
         let (fall, omission) = (catalog.problem_of(&self.member), catalog.omission());
-        Ok(BackupState { last: last.cloned(), fall, omission })
+        Ok(BackupState { last: intact().next().cloned(), verified, fall, omission })
     }
 
     /// Chooses the backup of `catalog` to restore on this agent's member, and says what speaks against
-    /// it: the newest verified one that fits the member's role and precedes any unexplained fall.
+    /// it: the newest intact one that fits the member's role and precedes any unexplained fall.
     pub async fn suggest<'a>(&self, catalog: &'a Catalog) -> Option<(&'a Backup, Option<String>)> {
         let role = if self.system.snapshots().is_some() {
             Some(Role::NotApplicable)
@@ -189,20 +204,20 @@ impl Backups {
         backup.manifest.member == self.member
     }
 
-    /// Takes a backup of the member and verifies it. Dropping the future cancels it.
+    /// Takes a backup of the member and tests it. Dropping the future cancels it.
     ///
     /// # Errors
     /// No consistent copy could be made or stored, or it failed its test restore.
     pub async fn take(&self, progress: &Progress) -> Result<Backup, BackupError> {
         let scratch = self.lock(progress).await?;
         let backup = Box::pin(self.store(&scratch, progress)).await?;
-        let verified = Box::pin(self.test(&backup, &scratch, progress)).await.map_err(|why| {
+        let tested = Box::pin(self.test(&backup, &scratch, progress)).await.map_err(|why| {
             BackupError::Failed(format!(
                 "backup {} is stored but not verified: {why}",
                 backup.digest
             ))
         })?;
-        Ok(Backup { verified_ms: Some(verified.time_ms), ..backup })
+        Ok(Backup { is_intact: true, verified_ms: tested.verified_ms, ..backup })
     }
 
     /// Restores `backup` into the scratch folder, checks it there and records the result. The member
@@ -214,7 +229,7 @@ impl Backups {
         &self,
         backup: &Backup,
         progress: &Progress,
-    ) -> Result<Verified, BackupError> {
+    ) -> Result<Tested, BackupError> {
         let scratch = self.lock(progress).await?;
         Box::pin(self.test(backup, &scratch, progress)).await
     }
@@ -442,7 +457,7 @@ impl Backups {
         backup: &Backup,
         scratch: &Scratch,
         progress: &Progress,
-    ) -> Result<Verified, BackupError> {
+    ) -> Result<Tested, BackupError> {
         let (began, folder) = (Instant::now(), &scratch.folder);
         scratch.reset(&self.directory.path).await?;
         check_room(folder, backup.manifest.data_bytes, "scratch_dir")?;
@@ -464,8 +479,9 @@ impl Backups {
             summary += "; the check command passed";
         }
         let took = began.elapsed();
-        let time_ms = self.repository.mark_verified(&backup.digest).await?;
-        Ok(Verified { summary, took, time_ms })
+        let has_checked = self.can_verify().is_ok();
+        let verified_ms = self.repository.mark_tested(&backup.digest, has_checked).await?;
+        Ok(Tested { summary, took, verified_ms })
     }
 }
 

@@ -77,7 +77,7 @@ impl Catalog {
         self.backups.iter().filter(is_sound).collect()
     }
 
-    /// Chooses the verified backup to restore on `member`, and says what speaks against it. `role` is
+    /// Chooses the intact backup to restore on `member`, and says what speaks against it. `role` is
     /// the member's, or `NotApplicable` where a cluster is restored as a whole.
     pub(super) fn suggest(
         &self,
@@ -96,8 +96,7 @@ impl Catalog {
             let is_foreign = role == Some(Role::Follower) && it.manifest.member != member;
             (it.deployment().is_none(), fit == Some(false), fit.is_none(), is_foreign)
         };
-        let verified = self.sound().into_iter().filter(|it| it.verified_ms.is_some());
-        let backup = verified.min_by_key(rank)?;
+        let backup = self.sound().into_iter().filter(|it| it.is_intact).min_by_key(rank)?;
         let of = &backup.manifest.member;
         let caveat = if backup.deployment().is_none() {
             Some("It names no deployment, so check that no other one uses this store.".to_owned())

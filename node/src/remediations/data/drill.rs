@@ -80,7 +80,9 @@ impl Adapter for TestRestore {
         let exists = backup
             .map(|it| it.digest.to_string())
             .ok_or_else(|| "there is no backup; take one with `quorate data backup`".to_owned());
-        let preconditions = vec![Precondition::of(BACKUP, exists)];
+        let unchecked = self.backups.can_verify().err();
+        let mut preconditions = vec![Precondition::of(BACKUP, exists)];
+        preconditions.extend(unchecked.map(|why| Precondition::of("check", Err(why.to_owned()))));
         let witness = witness(backup);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
@@ -97,7 +99,7 @@ impl Adapter for TestRestore {
         };
         self.progress.clear();
         match result {
-            Ok(verified) => Execution::applied(verified.summary),
+            Ok(tested) => Execution::applied(tested.summary),
             Err(why) => Execution::failed(why),
         }
     }

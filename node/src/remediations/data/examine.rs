@@ -289,14 +289,14 @@ impl Data {
             && (self.system.has("roll_forward") || backup.manifest.position == Some(height))
     }
 
-    /// Names the highest verified backup that leads to `height`, by preference this member's own. One
+    /// Names the highest intact backup that leads to `height`, by preference this member's own. One
     /// from before a decision that discarded data may lie on the branch that was given up.
     async fn suggestion(&self, height: u64) -> Result<String, PrepareRefused> {
         let mut all = self.repository()?.list().await.map_err(PrepareRefused::no_witness)?;
         all.retain(|backup| self.leads_to(backup, height));
         let rank = |it: &&Backup| {
             let Manifest { member, decision, position, .. } = &it.manifest;
-            (it.verified_ms.is_some(), *member == self.member, *decision, *position)
+            (it.is_intact, *member == self.member, *decision, *position)
         };
         // The last of equal ones wins, which is the newest in this order.
         Ok(match all.iter().rev().max_by_key(rank) {

@@ -66,7 +66,7 @@ pub(super) fn to_hold<'a>(
         return Vec::new();
     }
     let since_last_fall = own[at..].iter().copied().take_while(|it| it.held.is_none());
-    since_last_fall.filter(|it| it.verified_ms.is_some()).take(HELD).collect()
+    since_last_fall.filter(|it| it.is_intact).take(HELD).collect()
 }
 
 /// Returns the held backups of `all` whose member has not been brought back to their position by a
@@ -83,11 +83,9 @@ pub(super) fn unresolved(all: &[Backup]) -> Vec<&Backup> {
     all.iter().filter(|it| it.fall().is_some_and(|fall| !is_restored(it, fall))).collect()
 }
 
-/// Returns the backup of `held` with the most data, by preference a verified one.
+/// Returns the backup of `held` with the most data, by preference an intact one.
 pub(super) fn best<'a>(held: impl IntoIterator<Item = &'a Backup>) -> Option<&'a Backup> {
-    let rank = |it: &&Backup| {
-        (it.verified_ms.is_some(), it.manifest.known_position(), it.manifest.sequence)
-    };
+    let rank = |it: &&Backup| (it.is_intact, it.manifest.known_position(), it.manifest.sequence);
     held.into_iter().max_by_key(rank)
 }
 

@@ -77,7 +77,9 @@ pub struct Backup {
     pub digest: Digest,
     /// The manifest.
     pub manifest: Manifest,
-    /// The time of the last successful test restore, in milliseconds since 1970.
+    /// Whether it was read back whole, and passed whatever check its agent had.
+    pub is_intact: bool,
+    /// The time of the last test restore that checked its contents, in milliseconds since 1970.
     pub verified_ms: Option<u64>,
     pub(super) held: Option<Fall>,
     /// The deployment that has taken over a backup of version 1.
@@ -128,7 +130,7 @@ impl Manifest {
 
 impl Backup {
     pub(super) const fn new(digest: Digest, manifest: Manifest) -> Self {
-        Self { digest, manifest, verified_ms: None, held: None, adopted_by: None }
+        Self { digest, manifest, is_intact: false, verified_ms: None, held: None, adopted_by: None }
     }
 
     /// Returns the deployment to which it belongs; `None` for version 1, until one adopts it. The name

@@ -1,5 +1,6 @@
-//! One cluster's backups in a store. Each is three objects, written in this order: the archive,
-//! the manifest `<digest>.v2.json`, and `<digest>.verified` with the time of its last test restore.
+//! One cluster's backups in a store. Their objects are written in this order: the archive, the manifest
+//! `<digest>.v2.json`, `<digest>.verified` once it was read back, and `<digest>.checked` once a test
+//! restore has also checked its contents.
 //!
 //! Versions of Quorate that read only `<digest>.json` neither list nor delete these objects.
 
@@ -31,7 +32,9 @@ use crate::observe::guarded::GuardedSystems;
 
 const MANIFEST: &str = ".v2.json";
 const MANIFEST_1: &str = ".json";
-const VERIFIED: &str = ".verified";
+/// Earlier releases wrote it with or without a check of the contents.
+const READ_BACK: &str = ".verified";
+const CHECKED: &str = ".checked";
 const HELD: &str = ".held";
 const ADOPTED: &str = ".adopted";
 /// The largest archive that a preflight reads in full.
@@ -116,9 +119,14 @@ impl Repository {
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
         // Others may delete the archive alone, as a bucket's lifecycle rule can.
         let has_archive = names.is_none_or(|names| names.contains(&manifest.archive));
-        let verified = read(VERIFIED).await?.filter(|_| has_archive);
+        let time = |bytes: Option<Vec<u8>>| text(bytes?).parse::<u64>().ok();
+        let read_back = time(read(READ_BACK).await?).filter(|_| has_archive);
+        // Every release has compared a system's own facts with the restored data.
+        let checked =
+            if manifest.facts.is_empty() { time(read(CHECKED).await?) } else { read_back };
         Ok(Backup {
-            verified_ms: verified.and_then(|it| text(it).parse().ok()),
+            is_intact: read_back.is_some(),
+            verified_ms: read_back.and(checked),
             // A damaged record still holds it.
             held: read(HELD).await?.map(|it| serde_json::from_slice(&it).unwrap_or_default()),
             adopted_by: read(ADOPTED).await?.map(text),
@@ -266,16 +274,22 @@ impl Repository {
         self.store.write(&name(&backup.digest, ADOPTED), format!("{own}\n").into_bytes()).await
     }
 
-    /// Records a test restore that passed, and returns its time.
-    pub(super) async fn mark_verified(&self, digest: &Digest) -> Result<u64, BackupError> {
+    /// Records a test restore that passed. Returns its time if it `has_checked` the contents.
+    pub(super) async fn mark_tested(
+        &self,
+        digest: &Digest,
+        has_checked: bool,
+    ) -> Result<Option<u64>, BackupError> {
         let now = now_ms();
-        self.store.write(&name(digest, VERIFIED), format!("{now}\n").into_bytes()).await?;
-        Ok(now)
+        for ending in [READ_BACK].into_iter().chain(has_checked.then_some(CHECKED)) {
+            self.store.write(&name(digest, ending), format!("{now}\n").into_bytes()).await?;
+        }
+        Ok(has_checked.then_some(now))
     }
 
     /// Withdraws the record of a test restore, so that retention keeps an older backup instead.
     pub(super) async fn mark_damaged(&self, digest: &Digest) {
-        if let Err(why) = self.store.delete(&name(digest, VERIFIED)).await {
+        if let Err(why) = self.store.delete(&name(digest, READ_BACK)).await {
             tracing::warn!(%digest, %why, "a damaged backup is still recorded as verified");
         }
     }
@@ -284,7 +298,8 @@ impl Repository {
         let held = backup.held.as_ref().map(|_| HELD);
         let adopted = backup.adopted_by.as_ref().map(|_| ADOPTED);
         let manifest = if adopted.is_some() { MANIFEST_1 } else { MANIFEST };
-        for ending in [Some(VERIFIED), Some(manifest), held, adopted].into_iter().flatten() {
+        let endings = [Some(CHECKED), Some(READ_BACK), Some(manifest), held, adopted];
+        for ending in endings.into_iter().flatten() {
             self.store.delete(&name(&backup.digest, ending)).await?;
         }
         self.store.delete(&backup.manifest.archive).await
@@ -412,6 +427,9 @@ impl Repository {
                 Err(format!("its last test restore was {} ago; {next}", spoken(age)))
             }
             Some(None) => Err(format!("its last test restore is dated in the future; {next}")),
+            None if backup.is_intact => Err(format!(
+                "nothing has checked its contents; with `check` in [adapter.data], {next}"
+            )),
             None => Err(format!("it has passed no test restore; {next}")),
         };
         let intact = intact.map(|()| backup.summary()).map_err(String::from);

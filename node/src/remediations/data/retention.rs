@@ -13,9 +13,9 @@ use super::manifest::now_ms;
 /// The backups to keep. One that either limit covers is kept.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Retention {
-    /// The number of newest verified backups; at least 1.
+    /// The number of newest intact backups; at least 1.
     pub(super) keep: usize,
-    /// The age up to which every verified backup is kept.
+    /// The age up to which every intact backup is kept.
     pub(super) keep_for: Duration,
     /// The most by which one backup counts as older than the next, so that a clock which jumps ahead
     /// expires none.
@@ -34,21 +34,23 @@ impl Retention {
     ) -> Vec<&'a Backup> {
         let (mut held, rest): (Vec<&Backup>, Vec<&Backup>) =
             backups.iter().partition(|it| it.fall().is_some());
-        let (verified, failed): (Vec<&Backup>, Vec<&Backup>) =
-            rest.into_iter().partition(|it| it.verified_ms.is_some());
+        let (intact, failed): (Vec<&Backup>, Vec<&Backup>) =
+            rest.into_iter().partition(|it| it.is_intact);
         let mut kept: Vec<&Backup> = failed.first().copied().into_iter().collect();
         let (mut age, mut next_ms) = (Duration::ZERO, now_ms());
-        for (newer, backup) in verified.iter().enumerate() {
+        for (newer, backup) in intact.iter().enumerate() {
             let step = Duration::from_millis(next_ms.saturating_sub(backup.manifest.created_ms));
             (age, next_ms) = (age + step.min(self.step_max), backup.manifest.created_ms);
             if newer < self.keep.max(1) || age < self.keep_for {
                 kept.push(backup);
             }
         }
+        // Those whose contents nothing has checked must not displace the last verified one.
+        kept.extend(intact.iter().find(|it| it.verified_ms.is_some()));
         // Those from before a restart must not displace those from before a fall.
-        kept.extend(verified.iter().filter(|it| it.held.is_some()).take(HELD));
+        kept.extend(intact.iter().filter(|it| it.held.is_some()).take(HELD));
         // The next backup is compared with it.
-        kept.extend(verified.iter().find(|it| it.manifest.known_position().is_some()));
+        kept.extend(intact.iter().find(|it| it.manifest.known_position().is_some()));
         // A member that falls again and again must not displace the first fall or the fullest backups.
         kept.extend(held.iter().take(HELD).chain(held.iter().rev().take(HELD)));
         held.sort_by_key(|it| Reverse(it.manifest.known_position()));
@@ -74,7 +76,7 @@ mod tests {
     fn backup(hours: u64) -> Backup {
         let (created_ms, position) = (now_ms() - hours * HOUR_MS, Some(hours));
         let manifest = Manifest { created_ms, position, ..Manifest::default() };
-        Backup { verified_ms: Some(1), ..Backup::new(digest(hours), manifest) }
+        Backup { is_intact: true, verified_ms: Some(1), ..Backup::new(digest(hours), manifest) }
     }
 
     fn expired(all: &[Backup], keep: usize, minutes: u64, pinned: &[u64]) -> Vec<u64> {
@@ -88,10 +90,18 @@ mod tests {
     #[test]
     fn pinned_recent_and_last_verified_backups_are_kept() {
         let mut all: Vec<Backup> = (1..=7).map(backup).collect();
-        all[..3].iter_mut().for_each(|it| it.verified_ms = None);
+        all[..3].iter_mut().for_each(|it| (it.is_intact, it.verified_ms) = (false, None));
         assert_eq!(expired(&all, 1, 0, &[]), [2, 3, 5, 6, 7]);
         assert_eq!(expired(&all, 2, 0, &[7, 3]), [2, 6]);
         assert_eq!(expired(&all, 1, 390, &[]), [2, 3, 7]);
+    }
+
+    #[test]
+    fn unchecked_backups_are_counted_but_do_not_displace_the_last_verified_one() {
+        let mut all: Vec<Backup> = (1..=6).map(backup).collect();
+        all[..4].iter_mut().for_each(|it| it.verified_ms = None);
+        assert_eq!(expired(&all, 2, 0, &[]), [3, 4, 6]);
+        assert_eq!(expired(&all[..4], 2, 0, &[]), [3, 4]);
     }
 
     #[test]

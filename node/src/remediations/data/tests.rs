@@ -168,7 +168,7 @@ async fn a_corrupt_or_truncated_archive_is_refused_with_nothing_changed() {
         assert_eq!((execution.answer, effect), (Answer::RefusedPrecondition, Effect::Ineffective));
         assert_eq!((host.height().as_str(), host.work_folders()), ("9", 0), "{}", execution.detail);
     }
-    assert_eq!(host.backups.last_verified().await.unwrap(), None);
+    assert_eq!(host.backups.last_intact().await.unwrap(), None);
     fs::write(&archive, whole).unwrap();
     let (execution, effect) = host.restore(&backup).await;
     assert!(host.stop().await);
@@ -226,6 +226,28 @@ async fn a_restore_needs_room_a_recent_test_and_the_same_version() {
     let unmet: Vec<_> = conditions.filter(|it| !it.holds()).collect();
     let names: Vec<&str> = unmet.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["backup-verified", "same-version", "data-space"], "{unmet:?}");
+}
+
+#[tokio::test]
+async fn a_backup_is_verified_and_restored_only_once_its_contents_are_checked() {
+    let host = Host::new("keep = 2\n");
+    let oldest = host.backup_at("5").await;
+    host.backup_at("6").await;
+    let backup = host.backup_at("7").await;
+    assert_eq!((backup.is_intact, backup.verified_ms), (true, None));
+    assert_eq!(host.backups.state().await.unwrap().verified, None);
+    assert_eq!(host.backups.prune(async { Ok([].into()) }).await.unwrap(), [oldest.digest]);
+    let params = [format!("backup {}", backup.digest), "unverified yes".to_owned()];
+    let refusal = async |params| host.prepare(Kind::RestoreBackup, params).await.unwrap().why_not();
+    let why = refusal(&params[..1]).await.unwrap();
+    assert!(why.contains("`check`") && why.contains("unverified=yes"), "{why}");
+    assert_eq!(refusal(&params[..]).await, None);
+
+    let mut checking = host.backups.clone();
+    checking.system.commands.insert("check", crate::host::program::Program::new(["true"]));
+    assert_eq!(checking.state().await.unwrap().verified, None, "a new check has checked nothing");
+    checking.verify(&backup, &Progress::default()).await.unwrap();
+    assert_eq!(refusal(&params[..1]).await, None);
 }
 
 #[tokio::test]
@@ -328,7 +350,7 @@ async fn a_fall_is_noticed_after_a_backup_that_has_only_the_members_position() {
     let older_files = Manifest { position: None, ..taken.manifest.clone() };
     let repository = &host.backups.repository;
     let earlier = repository.publish(older_files).await.unwrap();
-    repository.mark_verified(&earlier.digest).await.unwrap();
+    repository.mark_tested(&earlier.digest, true).await.unwrap();
     let manifest = format!("{}.v2.json", taken.digest).replace("sha256:", "");
     repository.store.delete(&manifest).await.unwrap();
     host.backup_at("2").await;
@@ -342,7 +364,7 @@ async fn a_rollback_prefers_a_backup_of_the_present_branch() {
     let given_up = host.backup_at("8").await.manifest;
     let later = Manifest { decision: 1, position: Some(6), position_max: Some(6), ..given_up };
     let later = host.backups.repository.publish(later).await.unwrap();
-    host.backups.repository.mark_verified(&later.digest).await.unwrap();
+    host.backups.repository.mark_tested(&later.digest, true).await.unwrap();
     let refused = host.prepare(Kind::RollbackToHeight, &["height 9".to_owned()]).await.unwrap_err();
     assert!(refused.to_string().contains(&later.digest.to_string()), "{refused}");
 }

@@ -24,10 +24,11 @@ eventually reported 2 3
 touch forgetful
 eventually refused 'backup lacks the data in [^ ]*/n3.wal' quorate data backup --config "$(config 3)"
 rm forgetful
-back_up 3
+eventually says 'NOT VERIFIED' quorate data backup --config "$(config 3)"
+BACKUP=$(awk '$1 == "backup" { print $2 }' said)
 mv n3.wal/segment1 n3.wal/segment2
 echo later > n3.wal/notes
-eventually opens restore-backup member:n3 --param "backup=$BACKUP" --accept-loss any
+eventually opens restore-backup member:n3 --param "backup=$BACKUP" --param unverified=yes --accept-loss any
 decide
 [ "$(cd n3.wal && grep . ./* | xargs)" = './notes:later ./segment1:first' ]
 test ! -e "$(data 3)/quorate-other-data"

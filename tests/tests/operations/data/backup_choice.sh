@@ -11,6 +11,7 @@ for n in 1 2 3; do
 directory = "$PWD/files$n"
 store = "$PWD/store"
 position = ["cat", "$PWD/files$n/height"]
+check = ["sh", "-c", 'test -e "\$QUORATE_DIR/height"']
 role = ["cat", "$PWD/files$n/role"]
 END
 done

@@ -13,6 +13,7 @@ cat >> "$(config 1)" << END
 directory = "$PWD/files"
 store = "$PWD/store"
 position = ["cat", "$PWD/files/height"]
+check = ["sh", "-c", 'test -s "\$QUORATE_DIR/height"']
 every_ms = 1000
 keep = 1
 END

@@ -23,15 +23,17 @@ says 'no backups in' data list
 
 cp -r "$ROOT/tests/fixtures/member-backup/kv" store/
 FROZEN=sha256:$(basename store/kv/*.json .json)
-says "$FROZEN n1 .* position 7 7 bytes verified" data list
+# Its record does not say that anything has checked its contents.
+says "$FROZEN n1 .* position 7 7 bytes NOT VERIFIED .*unverified=yes" data list
 says '3 entries match the digest; the check command passed' data verify "$FROZEN"
+says "$FROZEN n1 .* position 7 7 bytes verified" data list
 
 says "$FROZEN n1 .* names no deployment .*backup=$FROZEN .*check that no other one" data list
 
 # The frozen store of version 2 is another deployment's, so it is listed apart and never suggested.
 cp -r "$ROOT/tests/fixtures/member-backup-2/kv" store/
 HELD=sha256:$(basename store/kv/*.held .held)
-says "other-deployment=yes .*$HELD n1 .* position 7 7 bytes verified writer held example.org/frozen/1-" data list
+says "other-deployment=yes .*$HELD n1 .* position 7 7 bytes NOT VERIFIED writer held example.org/frozen/1-" data list
 holds "(.otherDeployments | map(.sequence)) == [\"2\", \"1\"] and .suggested == \"$FROZEN\" and .problems == []" \
     data list --config "$(config 1)"
 says '3 entries match the digest' data verify "$HELD"
@@ -56,6 +58,14 @@ sed -i 's/^exclude = .*/exclude = ["*.log", "link"]/' "$(config 1)"
 refused 'link to /etc.* exclude_links' data backup
 echo 'exclude_links = ["link"]' >> "$(config 1)"
 back_up 1
+
+# Without a check, a backup is stored and read back, and nothing calls it verified.
+cp "$(config 1)" checking.toml
+sed -i '/^check = /d' "$(config 1)"
+says 'NOT VERIFIED' data backup
+refused 'set .check. in' data verify
+holds '.backups[0].verified == false' data list --config "$(config 1)"
+cp checking.toml "$(config 1)"
 
 # A store that has vanished, as with its volume, is not created again until the operator says so.
 mv store volume

@@ -19,8 +19,11 @@ init --members "$(members postgres://)" --playbook "$PLAYBOOK" \
 no_automation
 many_actions
 "${AS_OWNER[@]}" initdb --no-sync --data-checksums --auth=trust --wal-segsize=1 pg/n1
+# As on Debian, the configuration is outside the data, and so in no base backup.
+mv pg/n1/{postgresql,pg_hba,pg_ident}.conf pg
 for n in 1 2 3; do
-    printf '%s\n' "port = $(port "$n")" "listen_addresses = '127.0.0.1'" "unix_socket_directories = ''" \
+    printf '%s\n' "hba_file = '$PWD/pg/pg_hba.conf'" "ident_file = '$PWD/pg/pg_ident.conf'" \
+        "port = $(port "$n")" "listen_addresses = '127.0.0.1'" "unix_socket_directories = ''" \
         'fsync = off' 'shared_buffers = 16MB' 'autovacuum = off' 'wal_keep_size = 64MB' 'archive_mode = on' \
         "archive_command = 'cp %p $PWD/pg/wal/%f'" > "pg/n$n.conf"
     printf '[n%s]\nport=%s\n' "$n" "$(port "$n")" >> services

@@ -30,6 +30,7 @@ directory = "$PWD/pg/n$n"
 store = "$PWD/store"
 every_ms = 0
 snapshot = ["$PWD/commands", "snapshot", "port=$(port "$n")"]
+check = ["$PWD/commands", "check"]
 position = ["$PWD/commands", "position", "port=$(port "$n")"]
 END
 done

@@ -8,6 +8,7 @@ configure_redis 1 2 3
 for n in 1 2 3; do
     echo 'repl-diskless-sync-delay 0' >> "n$n.conf"
     printf '\n[adapter.data]\ndirectory = "%s"\nstore = "%s"\nevery_ms = 0\n' "$PWD/redis$n" "$PWD/store" >> "$(config "$n")"
+    echo "check = ['$ROOT/deploy/data/redis', 'check']" >> "$(config "$n")"
 done
 start_daemons
 start_members 1 2 3

@@ -8,6 +8,7 @@ configure_redis 1 2 3
 for n in 1 2 3; do
     printf '%s\n' 'appendonly no' 'repl-diskless-sync-delay 0' 'repl-ping-replica-period 5' >> "n$n.conf"
     printf '\n[adapter.data]\ndirectory = "%s"\nstore = "%s"\nevery_ms = 0\n' "$PWD/redis$n" "$PWD/store" >> "$(config "$n")"
+    echo "check = ['sh', '-c', 'redis-check-rdb \"\$QUORATE_DIR\"/*.rdb']" >> "$(config "$n")"
 done
 echo "replicaof 127.0.0.1 $(port 1)" >> n2.conf
 start_daemons
