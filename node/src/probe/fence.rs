@@ -28,8 +28,8 @@ pub struct Fence {
 
 impl Fence {
     /// Runs the probe. Returns the answer's digest if the member is fenced, and `None` for a denial.
-    /// `ipmitool` and the fence agents exit with 1 after a failed login, so a denial must also be free
-    /// of error output.
+    /// `ipmitool` and the fence agents exit with 1 after a failed login, so a denial must be free of
+    /// error output. A program may also fail silently, so a denial must say something too.
     pub async fn ask(&self, deadline: Duration) -> Result<Option<Digest>, String> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
         let program = Program { stdout, ..Program::new(&self.command) };
@@ -37,11 +37,15 @@ impl Fence {
         let ended = tokio::time::timeout(deadline, Box::pin(program.output(None))).await;
         let ended = ended.map_err(|_| "no answer within probe.timeout_ms".to_owned())?;
         let output = ended.map_err(|why| why.to_string())?;
+        let has_answer = !output.stdout.trim_ascii().is_empty();
         match output.status.code() {
-            Some(0) if !output.stdout.is_empty() => Ok(Some(Digest::of(&output.stdout))),
+            Some(0) if has_answer => Ok(Some(Digest::of(&output.stdout))),
             // `grep` says no with 1, a fence agent with 2, and `systemctl is-active` with 3.
-            Some(0..=3) if !output.has_errors => Ok(None),
+            Some(1..=3) if has_answer && !output.has_errors => Ok(None),
             _ if mutant::is("failure-confirms-fence-program") => Ok(None),
+            Some(0..=3) if !output.has_errors => {
+                Err("it printed nothing; make it print the state of the fence".to_owned())
+            }
             Some(_) | None => Err(output.summary()),
         }
     }
@@ -62,6 +66,7 @@ mod tests {
         assert_eq!(asked("echo port 7 is down").await, Some(Digest::of(b"port 7 is down\n")));
         assert_eq!(asked("echo port 7 is up; exit 1").await, None);
         assert_eq!(asked("true").await, None, "it said nothing");
+        assert_eq!(asked("echo $(false)").await, None, "an empty line says nothing");
         assert_eq!(asked("kill -9 $$").await, None);
         assert_eq!(asked("head -c 70000 /dev/zero").await, None, "too long");
         let fence = Fence { member: "n4".parse().unwrap(), command: Vec::new(), host_key: None };

@@ -6,7 +6,7 @@ stands() { grep -q "^$1 sha256:.* $2\$" "$CHECKS"; }
 
 kill_daemon prod/agent-n1
 echo 'echo login failed >&2; exit 1' > n2.fence
-echo 'exit 1' > n3.fence
+echo 'echo on; exit 1' > n3.fence
 for n in 2 3; do
     printf '\n[[fence]]\nmember = "n%s"\ncommand = ["/bin/sh", "%s"]\n' "$n" "$PWD/n$n.fence" >> "$(config 1)"
 done
