@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::key::KeyId;
+use quorate_attest::mutant;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -36,6 +37,22 @@ const POLL: Duration = Duration::from_secs(2);
 const BACKOFF_MIN: Duration = Duration::from_secs(60);
 /// Each further failure makes that pause five times as long, up to this one.
 const BACKOFF_MAX: Duration = Duration::from_secs(900);
+/// The standard fence agents that report a suspended or hibernated machine as off, and leave it so.
+/// It resumes with its member running, past the gate.
+const SUSPENDING: [&str; 12] = [
+    "fence_aws",
+    "fence_azure_arm",
+    "fence_nutanix_ahv",
+    "fence_ovm",
+    "fence_pve",
+    "fence_skalar",
+    "fence_vbox",
+    "fence_virsh",
+    "fence_vmware",
+    "fence_vmware_rest",
+    "fence_vmware_soap",
+    "fence_vmware_vcloud",
+];
 
 /// The table `[adapter.fence.devices.MEMBER]`.
 #[derive(Debug, Deserialize)]
@@ -48,6 +65,7 @@ pub(super) struct DeviceTable {
     secret_files: BTreeMap<String, PathBuf>,
     timeout_ms: Option<u64>,
     host_key: Option<String>,
+    suspends: Option<bool>,
 }
 
 impl DeviceTable {
@@ -89,6 +107,10 @@ pub(super) struct Device {
     switch_timeout: Duration,
     /// The id of an agent's key on the host that it controls; `None` for the member's first host.
     pub(super) host_key: Option<KeyId>,
+    /// Whether it reports a suspended machine as off.
+    suspends: bool,
+    /// Whether this agent has sent `off` to a host that was on, and has not seen it on since. Clones share it.
+    has_cut: watch::Sender<bool>,
     /// The time of its newest answer, if that was on. Clones share it.
     said_on: watch::Sender<Option<Instant>>,
     /// Clones share it.
@@ -101,7 +123,7 @@ impl Device {
         table: &Table,
         device: DeviceTable,
     ) -> Result<Self, AdapterConfigError> {
-        let DeviceTable { agent, options, secret_files, timeout_ms, host_key } = device;
+        let DeviceTable { agent, options, secret_files, timeout_ms, host_key, suspends } = device;
         let parse = |id: String| {
             let why = "give the id of the key of that member's agent: eight hexadecimal digits";
             id.parse::<KeyId>().map_err(|_| table.refuse("host_key", &id, why))
@@ -132,6 +154,8 @@ impl Device {
         let waits = LOGIN + Duration::from_secs(waits.map(u64::from).sum());
         let default = waits.clamp(SWITCH, Duration::from_millis(TIMEOUT_MS_MAX));
         Ok(Self {
+            suspends: suspends.unwrap_or_else(|| is_suspending(Path::new(&agent))),
+            has_cut: watch::Sender::new(false),
             command: Program::configured(site, table, "agent", &[agent])?,
             options,
             secret_files: secret_files.into_iter().map(|(key, at)| (key, site.path(&at))).collect(),
@@ -148,6 +172,8 @@ impl Device {
     pub(super) fn fake(host_key: Option<KeyId>) -> Self {
         Self {
             command: Program::new(["/bin/sh", "-c", "cat >/dev/null; exit 2"]),
+            suspends: false,
+            has_cut: watch::Sender::new(false),
             options: BTreeMap::new(),
             secret_files: BTreeMap::new(),
             status_timeout: STATUS,
@@ -184,7 +210,13 @@ impl Device {
             Some(_) | None => return Err(self.failed("status", &output)),
         };
         self.backoff.send_replace(None);
+        self.has_cut.send_modify(|has_cut| *has_cut &= power == Power::Off);
         Ok(power)
+    }
+
+    /// Returns whether a host that it reports as off may only be suspended.
+    pub(super) fn may_resume(&self) -> bool {
+        self.suspends && !*self.has_cut.borrow() && !mutant::is("suspended-host-counts-as-off")
     }
 
     /// Returns whether a test has failed recently, with the present secrets.
@@ -219,22 +251,29 @@ impl Device {
     /// reached the device, so the device gets its full time in any case.
     pub(super) async fn switch(&self, to: Power, order: &Order) -> Result<(), String> {
         let (action, wait) = (to.to_string(), Wait::at_most(self.switch_timeout, POLL));
-        let sent = match self.call(&action, Some(order)).await {
+        let was_on = self.said_on().is_some();
+        let called = self.call(&action, Some(order)).await;
+        // The agents' library asks for the status again, and has no exit code for doing nothing.
+        let is_skipped =
+            called.as_ref().is_ok_and(|it| it.stdout.trim_ascii().ends_with(b"Already OFF"));
+        let sent = match called {
             Ok(output) if output.status.success() => format!("{} accepted `{to}`", self.name()),
             Ok(output) => self.failed(&action, &output),
             Err(why) => why,
         };
-        loop {
+        let switched = loop {
             let seen = match self.status().await {
-                Ok(now) if now == to => return Ok(()),
+                Ok(now) if now == to => break Ok(()),
                 Ok(now) => format!("its status is {now}"),
                 Err(why) => why,
             };
             if order.stop.is_cancelled() || !wait.again().await {
                 let limit = self.switch_timeout.as_millis();
-                return Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
+                break Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
             }
-        }
+        };
+        self.has_cut.send_modify(|has_cut| *has_cut |= to == Power::Off && was_on && !is_skipped);
+        switched
     }
 
     async fn call(&self, action: &str, order: Option<&Order>) -> Result<Output, String> {
@@ -271,9 +310,48 @@ impl Device {
     }
 }
 
+/// Returns whether `agent` is one of [`SUSPENDING`], or a link to one.
+fn is_suspending(agent: &Path) -> bool {
+    let paths = [agent.to_owned(), agent.canonicalize().unwrap_or_default()];
+    paths.iter().any(|path| SUSPENDING.iter().any(|name| path.ends_with(name)))
+}
+
 #[cfg(test)]
 mod tests {
+    use quorate_attest::id::ProposalId;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_device_that_suspends_proves_only_the_off_that_this_agent_has_caused() {
+        assert!(is_suspending(Path::new("/usr/sbin/fence_vmware_rest")));
+        assert!(!is_suspending(Path::new("/usr/sbin/fence_ipmilan")));
+        let folder = tempfile::tempdir().unwrap();
+        let on = folder.path().join("on");
+        // A FAKE fence agent, whose host is on while a file exists.
+        let script = r#"case $(cat) in
+            action=off) rm "$0" || echo 'Success: Already OFF' ;; *) test -e "$0" || exit 2 ;; esac"#;
+        let command = Program::new(["/bin/sh", "-c", script]).args([&on]);
+        let device = Device { command, suspends: true, ..Device::fake(None) };
+        let order = Order {
+            proposal: ProposalId::of_text("a failover"),
+            token: "1.1".parse().unwrap(),
+            deadline: SWITCH,
+            copy: Duration::ZERO,
+            stop: tokio_util::sync::CancellationToken::new(),
+        };
+        for (is_on_at_status, is_on_at_off) in [(false, false), (true, true), (true, false)] {
+            if is_on_at_status {
+                std::fs::write(&on, "").unwrap();
+            }
+            device.status().await.unwrap();
+            if is_on_at_status && !is_on_at_off {
+                std::fs::remove_file(&on).unwrap();
+            }
+            device.switch(Power::Off, &order).await.unwrap();
+            assert_eq!(device.may_resume(), !is_on_at_off, "{is_on_at_status} {is_on_at_off}");
+        }
+    }
 
     #[tokio::test]
     async fn a_device_that_fails_its_test_is_left_alone_until_it_answers_or_its_secret_changes() {

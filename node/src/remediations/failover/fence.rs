@@ -98,12 +98,21 @@ impl Fence {
     }
 
     /// Asks the device of `member`. If the member runs, the answer confirms or contradicts the device.
+    /// An "off" from which the host could resume without a boot is an error.
     pub(super) async fn power(&self, member: &MemberId) -> Result<Power, String> {
         // This comes first, because the "off" of a slow device may precede the host's boot.
         let has_answered = self.agent.answers(member);
-        let power = self.device(member)?.status().await?;
+        let device = self.device(member)?;
+        let power = device.status().await?;
         if has_answered {
             self.compare(member, power).await?;
+        }
+        if power == Power::Off && device.may_resume() {
+            return Err(format!(
+                "{} reports {member} as off, but says that of a suspended machine too, and this \
+                 agent has not switched it off",
+                device.name()
+            ));
         }
         Ok(power)
     }
@@ -250,6 +259,10 @@ impl Fence {
             }
         }
         for member in members {
+            if !self.is_fenced(member) && self.device(member).is_ok_and(Device::may_resume) {
+                let why = format!("{member} went off by other means, and may only be suspended");
+                return Err(Execution::failed(attest_instead(member, &why)));
+            }
             self.is_gone(member).await.map_err(Execution::failed)?;
         }
         Ok(())
@@ -274,7 +287,7 @@ impl Fence {
 /// Adds the next step to the reason why the device of `member` cannot fence it.
 pub(super) fn attest_instead(member: &MemberId, why: &str) -> String {
     format!(
-        "{why}; repair the device, or power {member} off and have two operators approve an \
+        "{why}; check the device, or power {member} off and have two operators approve an \
          isolate-member with --param attest=power-off"
     )
 }
