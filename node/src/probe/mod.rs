@@ -17,7 +17,7 @@ mod grpc;
 mod http;
 mod json_rpc;
 mod ledger;
-mod postgres;
+pub(crate) mod postgres;
 mod redis;
 mod remote;
 mod shell;

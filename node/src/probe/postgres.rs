@@ -12,8 +12,8 @@ const STARTUP: &[u8; 40] = b"\0\0\0\x28\0\x03\0\0user\0quorate\0database\0postgr
 /// Length 8, and the code that asks for GSSAPI encryption.
 const GSS_REQUEST: &[u8; 8] = b"\0\0\0\x08\x04\xd2\x16\x30";
 const FOREIGN: &str = "the answer is not from PostgreSQL";
-/// The error field with SQLSTATE `cannot_connect_now`.
-const CANNOT_CONNECT_NOW: &[u8] = b"C57P03";
+/// The SQLSTATE of a server that is starting, recovering or shutting down.
+pub(crate) const CANNOT_CONNECT_NOW: &str = "57P03";
 const ERROR_BYTES_MAX: u32 = 4_096;
 
 /// Asks for a sign of life, which any server gives without a login, a free connection or a line in its
@@ -33,6 +33,16 @@ pub(super) async fn ping(server: &Server) -> Result<Examination, Failure> {
 
 /// Asks whether the server has finished starting, as `pg_isready` does. It may log a refused login.
 pub(super) async fn check(server: &Server) -> Result<Examination, Failure> {
+    Ok(match refusal(server).await?.as_deref() {
+        Some(CANNOT_CONNECT_NOW) => {
+            Examination::starting("PostgreSQL is starting, recovering or shutting down")
+        }
+        Some(_) | None => Examination::of(true),
+    })
+}
+
+/// Returns the SQLSTATE with which the server refuses a connection before any login, if it does.
+pub(crate) async fn refusal(server: &Server) -> Result<Option<String>, Failure> {
     let mut stream = server.connect("postgresql").await?;
     let exchange = async {
         stream.write_all(STARTUP).await?;
@@ -45,11 +55,9 @@ pub(super) async fn check(server: &Server) -> Result<Examination, Failure> {
         Ok::<_, std::io::Error>((kind, fields))
     };
     let (kind, fields) = exchange.await.map_err(|error| Failure::Broken(error.to_string()))?;
+    let code = fields.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(b"C"));
     match kind {
-        b'E' if fields.split(|byte| *byte == 0).any(|field| field == CANNOT_CONNECT_NOW) => {
-            Ok(Examination::starting("PostgreSQL is starting, recovering or shutting down"))
-        }
-        b'E' | b'R' | b'v' => Ok(Examination::of(true)),
+        b'E' | b'R' | b'v' => Ok(code.map(|code| String::from_utf8_lossy(code).into_owned())),
         _ => Err(Failure::Malformed(FOREIGN.to_owned())),
     }
 }

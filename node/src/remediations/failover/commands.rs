@@ -1,5 +1,6 @@
 //! `[adapter.failover]`: promotion by the operators' own commands, for any system.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,10 +9,12 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use serde::Deserialize;
 
+use super::last_copy;
 use super::replication::{Group, Replication, Status};
 use super::route::{Route, RouteTable};
 use crate::action::{Execution, MemberReader, Order};
 use crate::host::program::Program;
+use crate::member::copies::Copies;
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
 
@@ -29,6 +32,9 @@ struct CommandsTable {
     follow: Option<Vec<String>>,
     demote: Option<Vec<String>>,
     #[serde(default)]
+    demote_keeps_data: bool,
+    forensic_dir: Option<PathBuf>,
+    #[serde(default)]
     local: bool,
     #[serde(default)]
     max_lag: u64,
@@ -42,6 +48,8 @@ struct Commands {
     promote: Program,
     follow: Option<Program>,
     demote: Option<Program>,
+    /// The data directory, if `demote` may discard any of it, and the folder for its copies.
+    copied: Option<(PathBuf, PathBuf)>,
     is_local: bool,
 }
 
@@ -52,7 +60,11 @@ pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
     let member = |name: &String| {
         name.parse::<MemberId>().map_err(|why| table.refuse("members", name, why.to_string()))
     };
+    let copied = site.gate.directory.clone().filter(|_| !read.demote_keeps_data).map(|data| {
+        last_copy::folder((site, table), read.forensic_dir.as_deref(), &data).map(|it| (data, it))
+    });
     let driver = Commands {
+        copied: copied.transpose()?,
         own: site.member.clone(),
         status: command("status", &read.status)?,
         promote: command("promote", &read.promote)?,
@@ -115,6 +127,16 @@ impl Replication for Commands {
 
     fn can_demote(&self, _primary: Option<&MemberId>) -> Result<(), String> {
         self.demotion().map(drop)
+    }
+
+    /// The commands tell no history, so nothing shows that the member's data is all on the primary.
+    async fn at_risk(&self, _primary: Option<&Reading>) -> Result<Option<Copies>, String> {
+        let Some((data, folder)) = self.copied.clone() else { return Ok(None) };
+        let listed = quorate_platform::blocking::run(move || {
+            let copies = data.exists().then(|| last_copy::copies(&data, &folder, |_| true));
+            copies.transpose().map_err(|why| format!("cannot list {}: {why}", data.display()))
+        });
+        listed.await.map_err(|why| why.to_string())?
     }
 
     async fn demote(&self, primary: Option<&MemberId>, order: &Order) -> Result<(), String> {

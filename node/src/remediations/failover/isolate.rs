@@ -7,6 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
+use quorate_attest::reading::{Reading, Role};
 use quorate_attest::remediation::Kind;
 
 use super::device::Power;
@@ -20,8 +22,10 @@ use crate::action::{
 };
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
+use crate::member::copies::{Copies, name_of};
 use crate::member::service::Service;
 use crate::member::wait::Wait;
+use crate::remediations::data::estimate;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::IsolateMember, Kind::UnisolateMember],
@@ -44,6 +48,9 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 const ASK: Duration = Duration::from_secs(5);
 /// The time limit of the probe for a witness.
 const GLANCE: Duration = Duration::from_secs(1);
+/// The ways forward if the data that a demotion discards cannot be copied.
+const NO_COPY: &str = "make room, set `forensic_dir` to a larger volume, or save what you need and \
+                       replace the member's data with a copy of the primary's";
 
 #[derive(Debug)]
 pub(super) struct Isolate {
@@ -138,6 +145,66 @@ impl Isolate {
         }
     }
 
+    /// Returns the reading of `primary`, and the copies of the own member if following that one may
+    /// discard data.
+    async fn at_risk(
+        group: &Group,
+        primary: Option<&MemberId>,
+    ) -> Result<(Option<Reading>, Option<Copies>), String> {
+        let reading = match primary {
+            Some(primary) => Some(group.driver.status(primary, ASK).await?.reading),
+            None => None,
+        };
+        let copies = group.driver.at_risk(reading.as_ref()).await?;
+        Ok((reading, copies.filter(|_| !mutant::is("demotion-keeps-no-copy"))))
+    }
+
+    /// Adds the data that a demotion of the own member keeps, and the room for a copy of its present data.
+    async fn forecast(&self, action: &Action, found: &mut Preflight) -> Result<(), String> {
+        let is_own_return = action.kind == Kind::UnisolateMember
+            && fencing::target_member(action).as_ref() == Some(&self.fence.own);
+        if !is_own_return {
+            return Ok(());
+        }
+        let Return::Demoted(group, primary) = self.way_back().await? else { return Ok(()) };
+        let (reading, copies) = Self::at_risk(group, primary.as_ref()).await?;
+        if let Some(reading) = reading.filter(|_| group.driver.reads_disks()) {
+            found.kept = Some(Reading { role: Some(Role::Follower), ..reading });
+            (found.keeper, found.replaces_data) = (primary, true);
+        }
+        let Some(copies) = copies else { return Ok(()) };
+        let folder = copies.forensic_dir.display().to_string();
+        let space = quorate_platform::blocking::run(move || copies.space()).await;
+        let space = space.map_err(|why| why.to_string())?;
+        let (needed, free) = space.map_err(|why| format!("{why}; {NO_COPY}"))?;
+        (found.needed_bytes, found.free_bytes) = (Some(needed), Some(free));
+        found.estimate = Some(estimate(needed));
+        if free < needed {
+            return Err(format!("a copy needs {needed} bytes, and {folder} has {free}; {NO_COPY}"));
+        }
+        found
+            .warnings
+            .push(format!("its data may be a last copy, and is first copied to {folder}"));
+        Ok(())
+    }
+
+    /// Copies the own stopped member's data if following `primary` may discard any. Returns the clause
+    /// that names the copy.
+    async fn keep_copy(
+        group: &Group,
+        primary: Option<&MemberId>,
+        order: &Order,
+    ) -> Result<String, String> {
+        let (_, Some(copies)) = Self::at_risk(group, primary).await? else {
+            return Ok(String::new());
+        };
+        let keep = copies.keep(&order.proposal, order.copy + order.deadline / 4);
+        let kept = order.unless_abandoned(keep).await.ok_or("abandoned during the copy")?;
+        kept.map_err(|why| format!("its data is unchanged, because no copy was made: {why}"))?;
+        let copy = copies.forensic_dir.join(name_of(&order.proposal)).join("data");
+        Ok(format!("; the old data is in {}", copy.display()))
+    }
+
     /// Checks that the own member neither runs nor is passing its gate.
     async fn is_stopped(&self) -> Result<String, String> {
         let own = &self.fence.own;
@@ -163,11 +230,19 @@ impl Isolate {
         }
     }
 
-    async fn bring_back(&self, order: &Order) -> Result<(), String> {
+    /// Starts the own member, if need be as a standby. Returns the clause that names a copy of its data.
+    async fn bring_back(&self, order: &Order) -> Result<String, String> {
+        let mut kept = String::new();
         if let Return::Demoted(group, primary) = self.way_back().await? {
             self.stop(order).await?;
-            group.driver.demote(primary.as_ref(), order).await?;
+            kept = Self::keep_copy(group, primary.as_ref(), order).await?;
+            group.driver.demote(primary.as_ref(), order).await.map_err(|why| why + &kept)?;
         }
+        self.start(order).await.map_err(|why| why + &kept)?;
+        Ok(kept)
+    }
+
+    async fn start(&self, order: &Order) -> Result<(), String> {
         let (data_dir, proposal) = (self.fence.agent.data_dir()?.to_owned(), order.proposal);
         let allow = move || returning::allow(&data_dir, &proposal);
         let allowed =
@@ -179,12 +254,12 @@ impl Isolate {
 
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
         let member = self.member(action).map_err(Execution::refused)?;
-        let how = self.can_execute(action, &member).await.map_err(Execution::refused)?;
+        let mut how = self.can_execute(action, &member).await.map_err(Execution::refused)?;
         match (action.kind == Kind::IsolateMember, member == self.fence.own) {
             (true, true) => self.stop(order).await.map_err(Execution::failed)?,
             (true, false) if fencing::is_attested(action) => {}
             (true, false) => self.fence.cut(&[member], order).await?,
-            (false, true) => self.bring_back(order).await.map_err(Execution::failed)?,
+            (false, true) => how += &self.bring_back(order).await.map_err(Execution::failed)?,
             (false, false) => {
                 let device = self.fence.device(&member).map_err(Execution::refused)?;
                 device.switch(Power::On, order).await.map_err(Execution::failed)?;
@@ -287,10 +362,25 @@ impl Adapter for Isolate {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let mut preconditions = self.prepare(action, plan, deadline).await?.preconditions;
-        let member = self.member(action)?;
-        preconditions.push(Precondition::of("means", self.can_execute(action, &member).await));
-        Ok(Preflight::new(preconditions))
+        let mut found = Preflight::new(self.prepare(action, plan, deadline).await?.preconditions);
+        let means = self.can_execute(action, &self.member(action)?).await;
+        if means.is_ok()
+            && let Err(why) = Box::pin(self.forecast(action, &mut found)).await
+        {
+            found.preconditions.push(Precondition::of("last-copy", Err(why)));
+        }
+        found.preconditions.push(Precondition::of("means", means));
+        Ok(found)
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::UnisolateMember && self.group.is_some()
+    }
+
+    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
+        let mut found = Preflight::default();
+        Box::pin(self.forecast(action, &mut found)).await.ok()?;
+        Some(found.needed_bytes.unwrap_or(0))
     }
 
     fn device_time(&self, action: &Action) -> Duration {

@@ -12,6 +12,7 @@ mod detect;
 mod device;
 mod fence;
 mod isolate;
+pub(crate) mod last_copy;
 mod loss;
 mod promote;
 mod proof;

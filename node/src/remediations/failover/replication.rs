@@ -12,6 +12,7 @@ use quorate_attest::reading::{Reading, Role};
 use super::route::Route;
 use crate::action::role::AloneSteps;
 use crate::action::{Execution, MemberReader, Order};
+use crate::member::copies::Copies;
 
 /// A member's answer to a survey.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -135,6 +136,10 @@ pub(crate) trait Replication: MemberReader {
 
     /// Checks that [`Self::demote`] can work, given the member that answers as the primary.
     fn can_demote(&self, primary: Option<&MemberId>) -> Result<(), String>;
+
+    /// Returns the copies of this agent's stopped member, unless it is known that following `primary`
+    /// discards none of its data.
+    async fn at_risk(&self, primary: Option<&Reading>) -> Result<Option<Copies>, String>;
 
     /// Changes this agent's stopped member so that it starts as a standby.
     async fn demote(&self, primary: Option<&MemberId>, order: &Order) -> Result<(), String>;

@@ -72,15 +72,20 @@ impl Client {
         self.addresses.keys().cloned().collect()
     }
 
-    /// Returns the member's connection string, without the password.
-    pub(super) fn connection(&self, member: &MemberId) -> Result<String, String> {
+    /// Returns the member's present `HOST:PORT`.
+    pub(super) fn address(&self, member: &MemberId) -> Result<String, String> {
         let configured = self.addresses.get(member);
         let configured =
             configured.ok_or_else(|| format!("[adapter.postgres] members has no {member}"))?;
         let moved = self.agent.address(&self.cluster, member).filter(|_| *member != self.own);
-        let address = moved.as_ref().map_or(configured, |moved| &moved.client);
+        Ok(moved.map_or_else(|| configured.clone(), |moved| moved.client))
+    }
+
+    /// Returns the member's connection string, without the password.
+    pub(super) fn connection(&self, member: &MemberId) -> Result<String, String> {
+        let address = self.address(member)?;
         let (host, port) =
-            split(address).ok_or_else(|| format!("the address of {member} is not HOST:PORT"))?;
+            split(&address).ok_or_else(|| format!("the address of {member} is not HOST:PORT"))?;
         let (host, user) = (quoted(host), quoted(&self.user));
         Ok(format!("dbname=postgres {} host={host} port={port} user={user}", self.keywords))
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
+use quorate_attest::preflight::Loss;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, data};
 use quorate_proto::pb::v1::HostCheck;
@@ -17,9 +18,13 @@ use crate::action::{DiskError, Execution, MemberReader, Order};
 use crate::host::join::join_all;
 use crate::host::patience;
 use crate::host::program::{CallFailed, Output};
+use crate::member::copies::Copies;
+use crate::remediations::failover::last_copy;
 use crate::remediations::failover::replication::{Replication, Status};
 
 const PROMOTE: &str = "SELECT pg_promote(true, 3600);";
+/// The exit code of psql after an error in its script. A lost connection gives 2.
+const STATEMENT_FAILED: i32 = 3;
 /// A commit that writes WAL and changes no table. It waits for a synchronous standby.
 pub(super) const WRITE: &str = "SELECT pg_logical_emit_message(true, 'quorate', 'failover');";
 
@@ -140,10 +145,11 @@ impl Replication for Postgres {
         };
         let output = psql.run(Some(&order.proposal), order.deadline, &order.stop).await;
         // Once it has the request, the server goes on without its client. Only its own error is final.
+        let is_final = output.as_ref().is_ok_and(|it| it.status.code() == Some(STATEMENT_FAILED));
         match output.and_then(Output::answer) {
             Ok(done) if done.trim_ascii() == b"t" => Execution::applied("promoted"),
             Ok(_) => Execution::unknown(format!("{member} is still being promoted")),
-            Err(CallFailed::Exit { summary }) if summary.contains("ERROR:") => {
+            Err(CallFailed::Exit { summary }) if is_final => {
                 Execution::failed(format!("{member}: psql ended with {summary}"))
             }
             Err(why) => Execution::unknown(format!("{member}: psql: {why}")),
@@ -197,6 +203,17 @@ impl Replication for Postgres {
     fn can_demote(&self, primary: Option<&MemberId>) -> Result<(), String> {
         let none = "no member answers as the primary; complete the failover first";
         primary.map(drop).ok_or_else(|| none.to_owned())
+    }
+
+    async fn at_risk(&self, primary: Option<&Reading>) -> Result<Option<Copies>, String> {
+        let own = disk::read(&self.data_dir).await?;
+        if primary.is_some_and(|primary| own.ahead_of(primary) == Loss::NONE) {
+            return Ok(None);
+        }
+        let folder = self.forensic_dir.clone();
+        let is_data = |link: &Path| link.starts_with("pg_wal") || link.starts_with("pg_tblspc");
+        disk::at(&self.data_dir, move |data| last_copy::copies(data, &folder, is_data).map(Some))
+            .await
     }
 
     async fn demote(&self, primary: Option<&MemberId>, order: &Order) -> Result<(), String> {

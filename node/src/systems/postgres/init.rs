@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::path::Path;
 
 use quorate_attest::shell;
 
+use super::admission;
 use super::synchronous::SynchronousSet;
 use crate::profile::{
     Auth, FlagError, Flags, HostPort, Include, Start, SystemMember, Template, TestRecipe, quoted,
@@ -47,8 +49,8 @@ impl Template for Init {
             return Err(FlagError::new("--adapter postgres needs a superuser's login")
                 .help("add --user postgres --password-file FILE; the file must have mode 0600"));
         }
-        if flags.has("--member-ca") || flags.has("--forensic-dir") {
-            let why = "--member-ca and --forensic-dir do not apply to --adapter postgres";
+        if flags.has("--member-ca") {
+            let why = "--member-ca does not apply to --adapter postgres";
             return Err(FlagError::new(why).help("for TLS, set `connection` in [adapter.postgres]"));
         }
         for member in members {
@@ -125,8 +127,9 @@ fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
     let _ = write!(
         file,
         "\n# The user must be a superuser.\n\
-         [adapter.postgres]\ndata_dir = {}\nuser = {}\npassword_file = {}\n",
+         [adapter.postgres]\ndata_dir = {}\nforensic_dir = {}\nuser = {}\npassword_file = {}\n",
         quoted(&own.data_dir),
+        quoted(&own.forensic_dir),
         quoted(user),
         quoted(password_file),
     );
@@ -159,6 +162,13 @@ fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
     // Standbys copy this setting, so it names the primary too. `*` would let an archiver confirm commits.
     let set = SynchronousSet::any_of(all.iter().map(|one| &one.name));
     let synchronous = if others.len() > 1 { set.to_string() } else { String::new() };
+    // pg_hba.conf would match a host name only through reverse DNS.
+    let address = |one: &SystemMember| match one.client.host.parse::<IpAddr>() {
+        Ok(address) => address.to_string(),
+        Err(_) => format!("$(getent ahosts {} | cut -d ' ' -f 1)", word(&one.client.host)),
+    };
+    let addresses = Vec::from_iter(all.iter().map(address)).join(" ");
+    let (before, after) = admission::around_network(user);
     format!(
         r#"#!/bin/sh
 # Creates this member's data directory, which must not exist or be empty. Run it as the agent's user:
@@ -183,10 +193,14 @@ wal_retrieve_retry_interval = 1s
 # TCP only: the agent's user may not be able to write to the default socket directory.
 unix_socket_directories = ''
 END
-    cat >>"$data/pg_hba.conf" <<'END'
-host all all all scram-sha-256
-host replication all all scram-sha-256
-END
+    {{
+        printf '\n%s\n' '# Add a line for each application, with its own role and network.'
+        echo 'host all all samehost scram-sha-256'
+        printf '%s\n' {addresses} | sort -u | while read -r address; do
+            case $address in '') continue ;; *:*) bits=128 ;; *) bits=32 ;; esac
+            printf '%s %s %s\n' {before} "$address/$bits" {after}
+        done
+    }} >>"$data/pg_hba.conf"
     ;;
 standby)
     PGPASSWORD=$(head -n 1 "$password_file" | tr -d '\r')
@@ -199,6 +213,8 @@ standby)
     tries=0
     until {is_ready} -q -d "$source" || [ $((tries += 1)) -ge 30 ]; do sleep 1; done
     {basebackup} -D "$data" -U "$user" -w -R --checkpoint=fast -d "$source"
+    # A promoted primary still names the slot that it had as a standby.
+    echo "primary_slot_name = ''" >>"$data/postgresql.auto.conf"
     ;;
 *)
     echo "usage: sh $0 primary | standby [HOST:PORT]" >&2
@@ -213,5 +229,7 @@ esac
         basebackup = word(&program(own, "pg_basebackup")),
         is_ready = word(&program(own, "pg_isready")),
         source = word(&source),
+        before = word(&before),
+        after = word(&after),
     )
 }

@@ -156,7 +156,7 @@ impl Postgres {
         let psql = self.client.program("psql", &["-XAtqw", "-d", &connection]).ok()?;
         let mut session = Session::open(&psql).ok()?;
         let why = within(deadline, session.ask::<u64>("SHOW server_version_num")).await.err()?;
-        matches!(Refusal::of(&why)?, Refusal::HostRule | Refusal::Password).then(|| {
+        Refusal::of_login(&why).map(|_| {
             let (own, user) = (&self.own, &self.client.user);
             HostCheck::failed(
                 LIMIT,

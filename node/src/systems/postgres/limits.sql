@@ -28,10 +28,7 @@ found AS (
             'set fsync = on, and reload'),
         (s->>'wal_receiver_timeout' = '0', false,
             'wal_receiver_timeout is 0, so a hung primary is replaced only once operators isolate it',
-            'reset wal_receiver_timeout, and reload'),
-        (s->>'lc_messages' !~* '^($|(c|posix|en)([._]|$))', false,
-            'lc_messages is ' || (s->>'lc_messages') || ', so the agent cannot tell why a connection is refused',
-            'set lc_messages = ''C'', and reload')
+            'reset wal_receiver_timeout, and reload')
     ) AS limits (applies, blocks, fact, fix)
     UNION ALL
     SELECT count(*) > 0, true,
@@ -57,6 +54,13 @@ found AS (
         unnest(setconfig) AS entry
     WHERE entry ~* '^synchronous_commit=(off|false|no|0|local|remote_write)$'
         AND current_setting('synchronous_standby_names') <> ''
+    UNION ALL
+    SELECT count(*) > 0, false,
+        'nobody uses the replication slots ' || string_agg(slot_name, ', ' ORDER BY slot_name) || ', which keep WAL until the disk is full',
+        'start their consumers, or drop them with pg_drop_replication_slot()'
+    FROM pg_replication_slots AS slot
+    WHERE NOT active AND restart_lsn IS NOT NULL AND NOT to_jsonb(slot) @> '{"synced": true}'
+        AND coalesce(current_setting('max_slot_wal_keep_size', true), '-1') = '-1'
     UNION ALL
     -- The column `failover` exists from version 17 on.
     SELECT count(*) > 0, false,

@@ -1,6 +1,7 @@
 //! `[adapter.postgres]`: PostgreSQL 13 and later with streaming replication, through `psql` and
 //! `pg_rewind`. libpq therefore handles TLS and authentication.
 
+mod admission;
 mod client;
 mod disk;
 mod driver;
@@ -36,9 +37,9 @@ use crate::member::service::{Manager, Service};
 use crate::member::site::Site;
 use crate::member::systemd_unit::MemberUnit;
 use crate::observe::agent_state::AgentState;
-use crate::remediations::failover::promoter;
 use crate::remediations::failover::replication::Group;
 use crate::remediations::failover::route::{Route, RouteTable};
+use crate::remediations::failover::{last_copy, promoter};
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The time limit of one query during an action.
@@ -49,6 +50,7 @@ const ASK: Duration = Duration::from_secs(10);
 struct PostgresTable {
     members: BTreeMap<String, String>,
     data_dir: PathBuf,
+    forensic_dir: Option<PathBuf>,
     bin_dir: Option<PathBuf>,
     config_file: Option<PathBuf>,
     user: Option<String>,
@@ -63,6 +65,8 @@ struct Postgres {
     own: MemberId,
     client: Client,
     data_dir: PathBuf,
+    /// The folder for the copy that precedes a rewind.
+    forensic_dir: PathBuf,
     config_file: Option<PathBuf>,
     agent: AgentState,
     unit: Option<MemberUnit>,
@@ -109,6 +113,8 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
     for name in ["psql", "pg_rewind"] {
         table.note_program("bin_dir", &Program::new([client.bin_dir.join(name)]));
     }
+    let data_dir = absolute(&read.data_dir);
+    let forensic_dir = last_copy::folder((site, table), read.forensic_dir.as_deref(), &data_dir)?;
     Ok(Group {
         max_lag: 0,
         members: client.addresses.keys().cloned().collect(),
@@ -116,7 +122,8 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
         driver: Arc::new(Postgres {
             own: site.member.clone(),
             client,
-            data_dir: absolute(&read.data_dir),
+            data_dir,
+            forensic_dir,
             config_file: read.config_file.as_deref().map(absolute),
             agent: table.guarded().agent,
             unit: Service::of(site, table).and_then(|service| match service.manager {

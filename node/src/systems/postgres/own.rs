@@ -8,6 +8,7 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{FRESH, Reading};
 use tokio::time::Instant;
 
+use super::driver::within;
 use super::server::Server;
 use super::trouble::Refusal;
 use super::{Postgres, disk};
@@ -15,6 +16,8 @@ use crate::host::confirmations::Check;
 
 /// The pause after a refused connection, each of which the server logs.
 const PAUSE: Duration = Duration::from_secs(5);
+/// The interval at which the members' host names are resolved again.
+const RESOLVE: Duration = Duration::from_secs(60);
 
 /// The last changes of the password's file, and of the file in which the server announces that it is ready.
 type Stamp = [Option<SystemTime>; 2];
@@ -26,6 +29,8 @@ pub(super) struct Own {
     /// The server's settings and the files, as they were at the last successful login.
     accepted: Option<(String, Stamp)>,
     refused: Option<Refused>,
+    /// The members' addresses at the last look at `pg_hba.conf`, and its time.
+    admitted: Option<(Vec<String>, Instant)>,
     pub(super) certificates: Vec<PathBuf>,
     /// The position of a standby that has replayed all its WAL, and gets no more.
     pub(super) stranded_at: Option<u64>,
@@ -64,17 +69,37 @@ impl Postgres {
         }
         own.refused = None;
         let mut server = self.connect(&self.own)?;
-        let state = server.state().await.inspect_err(|message| {
-            let refused = |refusal| Refused {
-                refusal,
-                message: message.clone(),
-                time: Instant::now(),
-                stamp,
-            };
-            own.refused = Refusal::of(message).map(refused);
-        })?;
-        own.accepted = Some((state.login, stamp));
-        Ok(server)
+        let message = match server.state().await {
+            Ok(state) => {
+                own.accepted = Some((state.login, stamp));
+                return Ok(server);
+            }
+            Err(message) => message,
+        };
+        let (refusal, time) = (self.why_refused(&message).await, Instant::now());
+        own.refused =
+            refusal.map(|refusal| Refused { refusal, message: message.clone(), time, stamp });
+        Err(message)
+    }
+
+    /// Keeps the members' lines in `pg_hba.conf` current. An agent that only watches writes nothing.
+    async fn follow_addresses(&self, own: &mut Own, limit: Duration) {
+        let members = self.client.members();
+        let addresses =
+            Vec::from_iter(members.iter().filter_map(|it| self.client.address(it).ok()));
+        let is_current =
+            |(known, time): &(_, Instant)| *known == addresses && time.elapsed() < RESOLVE;
+        // Before the log is read, the configured addresses may be those of replaced hosts.
+        if own.admitted.as_ref().is_some_and(is_current)
+            || !self.agent.is_armed()
+            || self.agent.view().history().is_none()
+        {
+            return;
+        }
+        if let Err(why) = within(limit, self.admit(&addresses)).await {
+            tracing::warn!(why, "pg_hba.conf may not admit the present members");
+        }
+        own.admitted = Some((addresses, Instant::now()));
     }
 
     pub(super) async fn read_own(&self, deadline: Duration) -> Result<Reading, String> {
@@ -116,6 +141,7 @@ impl Postgres {
         if own.refused.as_ref().is_some_and(|last| last.refusal == Refusal::Stopping) {
             own.server = None;
         }
+        Box::pin(self.follow_addresses(own, deadline / 4)).await;
         let mut reading = status.reading;
         if let Some((trouble, sql)) = reading.trouble.as_mut().zip(state.cure()) {
             trouble.command = self.client.printed(sql);

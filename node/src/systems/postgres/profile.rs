@@ -27,6 +27,7 @@ pub(crate) fn profile() -> Profile {
         start: Some(Box::new(Check)),
         replication: Some(super::group),
         reader: Some(reader),
+        forensic_key: Some("forensic_dir".into()),
         ..Profile::default()
     }
 }

@@ -26,7 +26,7 @@ const POLL: Duration = Duration::from_millis(250);
 #[quorate_macros::cache_send_proofs]
 impl AloneSteps for Postgres {
     async fn footprint(&self) -> Result<Footprint, String> {
-        let copies = self.agent.data_dir()?.join("forensic");
+        let copies = self.forensic_dir.clone();
         Ok(Footprint { data: self.directories(ASK).await, other: Vec::new(), copies })
     }
 

@@ -56,6 +56,7 @@ impl Postgres {
         }
         let line = self.client.passfile_line()?;
         at(&self.data_dir, move |data_dir| {
+            drop_slots(data_dir)?;
             write_standby(data_dir, &upstream, line.as_ref().map(|it| it.as_str()))
         })
         .await
@@ -141,6 +142,23 @@ fn config_of(options: &str) -> Option<PathBuf> {
         if joined.is_empty() { words.get(index + 1).copied() } else { Some(joined) }
     });
     named.or_else(|| Some(Path::new(folder?).join("postgresql.conf")))
+}
+
+/// Removes the stopped member's replication slots. Their consumers follow the new primary, so they would
+/// hold back WAL for ever. `pg_rewind` does this only if it finds something to undo.
+fn drop_slots(data_dir: &Path) -> io::Result<()> {
+    let slots = data_dir.join("pg_replslot");
+    for path in disk::names(&slots)?.iter().map(|name| slots.join(name)).filter(|it| it.is_dir()) {
+        // The server fails on a slot without its state, but deletes one with this ending.
+        let dropped = path.with_extension("tmp");
+        if dropped != path {
+            ignore_missing(fs::remove_dir_all(&dropped))?;
+            fs::rename(&path, &dropped)?;
+            file::sync_directory(&slots)?;
+        }
+        fs::remove_dir_all(dropped)?;
+    }
+    Ok(())
 }
 
 /// Durably configures the stopped member as a standby.

@@ -9,11 +9,16 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::client::literal;
+use super::trouble::Refusal;
 use super::wal::WalFiles;
 use crate::host::program::Program;
 
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
 const ERROR_BYTES_MAX: u64 = 4 << 10;
+/// libpq puts this before the text of a server's message. The severity itself is translated.
+pub(super) const AFTER_SEVERITY: &str = ":  ";
+/// libpq's own, untranslated word for a server that demands a password which it lacks.
+const NO_PASSWORD: &str = "fe_sendauth";
 
 /// One connection. Drop it after an error or an unfinished call, which ends the program.
 #[derive(Debug)]
@@ -56,10 +61,9 @@ impl Session {
             let _partly = errors.take(ERROR_BYTES_MAX).read_to_end(&mut said).await;
         }
         let said = String::from_utf8_lossy(&said);
-        let line = said.lines().find(|line| line.contains("FATAL") || line.contains("ERROR"));
+        let line = said.lines().find(|line| line.contains(AFTER_SEVERITY));
         let line = line.or_else(|| said.lines().next()).unwrap_or("psql ended without a message");
-        let is_login = ["authentication", "password", "pg_hba", "permission", "role"];
-        let advice = if is_login.iter().any(|word| line.contains(word)) {
+        let advice = if Refusal::of_login(line).is_some() || line.contains(NO_PASSWORD) {
             "check `user` and `password_file` in [adapter.postgres], and pg_hba.conf"
         } else {
             "read the server's log"

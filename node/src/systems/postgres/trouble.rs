@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use quorate_attest::reading::health::{Trouble, cause};
+use quorate_platform::file;
 
-use super::Postgres;
 use super::client::{Client, quoted};
-use super::session::Session;
+use super::session::{AFTER_SEVERITY, Session};
+use super::{Postgres, disk};
 use crate::host::join::join_all;
+use crate::probe::postgres::{CANNOT_CONNECT_NOW, refusal};
+use crate::transport::Server;
 
 /// Connects as the WAL receiver does. `primary_conninfo` may hold a password, so it stays inside psql.
 const REPLICATE: &str = r"SELECT setting || CASE WHEN setting !~ '^postgres(ql)?://' THEN ' '
@@ -18,6 +21,9 @@ const REPLICATE: &str = r"SELECT setting || CASE WHEN setting !~ '^postgres(ql)?
 \connect -reuse-previous=off :upstream
 SHOW server_version_num";
 const HAS_ARCHIVE: &str = "SELECT to_json(current_setting('restore_command') <> '')";
+const TOO_MANY_CONNECTIONS: &str = "53300";
+/// The line of `postmaster.pid` that has the server's state, counted from zero.
+const STATE_LINE: usize = 7;
 
 /// A server's reason for refusing a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,18 +36,14 @@ pub(super) enum Refusal {
 }
 
 impl Refusal {
-    /// Recognises psql's message, which has no SQLSTATE for a failed connection.
-    pub(super) fn of(message: &str) -> Option<Self> {
-        let texts = [
-            ("authentication failed", Self::Password),
-            ("no pg_hba.conf entry", Self::HostRule),
-            ("pg_hba.conf rejects", Self::HostRule),
-            ("too many clients", Self::Full),
-            ("connection slots are reserved", Self::Full),
-            ("the database system is shutting down", Self::Stopping),
-            ("the database system is ", Self::Starting),
-        ];
-        texts.into_iter().find(|(text, _)| message.contains(text)).map(|(_, refusal)| refusal)
+    /// Recognises a refused login in psql's message, which has no SQLSTATE and may be in any language.
+    /// Only that kind of refusal quotes a name, unless it is the name of a limit.
+    pub(super) fn of_login(message: &str) -> Option<Self> {
+        let text = message.split_once(AFTER_SEVERITY)?.1.split("; ").next()?;
+        if text.contains("pg_hba.conf") {
+            return Some(Self::HostRule);
+        }
+        (text.contains(['"', '«', '»', '“']) && !text.contains("max_")).then_some(Self::Password)
     }
 
     pub(super) fn trouble(self, client: &Client) -> Option<Trouble> {
@@ -82,6 +84,27 @@ pub(super) fn too_many_connections() -> Option<Trouble> {
 }
 
 impl Postgres {
+    /// Returns why the own server has refused the connection that ended with psql's `message`.
+    pub(super) async fn why_refused(&self, message: &str) -> Option<Refusal> {
+        let login = Refusal::of_login(message);
+        if login.is_some() || !message.contains(AFTER_SEVERITY) {
+            return login;
+        }
+        let url = format!("postgres://{}", self.client.address(&self.own).ok()?);
+        let (server, _) = Server::split(&url, "postgres", false).ok()?;
+        match refusal(&server).await.ok()??.as_str() {
+            TOO_MANY_CONNECTIONS => Some(Refusal::Full),
+            CANNOT_CONNECT_NOW => {
+                let path = self.data_dir.join("postmaster.pid");
+                let text = disk::at(&path, |it| file::read_text(it, file::TEXT_BYTES_MAX)).await;
+                let is_stopping =
+                    text.is_ok_and(|it| it.lines().nth(STATE_LINE) == Some("stopping"));
+                Some(if is_stopping { Refusal::Stopping } else { Refusal::Starting })
+            }
+            _ => None,
+        }
+    }
+
     /// Finds out why the own standby, whose WAL ends at `position`, does not stream. PostgreSQL says
     /// that only in its log.
     pub(super) async fn why_stranded(&self, position: u64) -> Option<Trouble> {
@@ -89,8 +112,8 @@ impl Postgres {
         let has_archive: bool = own.ask(HAS_ARCHIVE).await.ok()?;
         // Files in `primary_conninfo` are relative to the data directory.
         let script = format!("\\cd {}\n{REPLICATE}", quoted(&self.data_dir.to_string_lossy()));
-        match own.ask::<u64>(&script).await.map_err(|message| Refusal::of(&message)) {
-            Err(Some(Refusal::Password | Refusal::HostRule)) => Trouble::new(
+        match own.ask::<u64>(&script).await.map_err(|message| Refusal::of_login(&message)) {
+            Err(Some(_)) => Trouble::new(
                 "replication-refused",
                 "it does not stream, because its primary refuses its login",
                 "correct the password of its primary_conninfo, or the primary's pg_hba.conf, and reload",
@@ -100,7 +123,7 @@ impl Postgres {
                 "it does not stream, because its primary has removed WAL that it needs",
                 "give it a restore_command, or stop it, move its data aside and run `pg_basebackup -R`",
             ),
-            Ok(_) | Err(_) => None,
+            Ok(_) | Err(None) => None,
         }
     }
 
@@ -128,15 +151,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_answer_of_the_server_is_a_refusal() {
+    fn a_refused_login_is_recognised_in_any_language() {
+        let (password, rule) = (Some(Refusal::Password), Some(Refusal::HostRule));
         for (message, refusal) in [
-            ("FATAL:  password authentication failed for user \"a\"", Some(Refusal::Password)),
-            ("FATAL:  sorry, too many clients already", Some(Refusal::Full)),
-            ("FATAL:  the database system is shutting down", Some(Refusal::Stopping)),
-            ("FATAL:  the database system is in recovery mode", Some(Refusal::Starting)),
+            ("FATAL:  password authentication failed for user \"a\"; check pg_hba.conf", password),
+            ("FATAL:  Passwort-Authentifizierung für Benutzer »a« fehlgeschlagen", password),
+            ("ВАЖНО:  в pg_hba.conf нет записи для компьютера \"::1\"", rule),
+            ("at \"a\" failed: FATAL:  sorry, too many clients already", None),
+            ("FATAL:  number of requested standby connections exceeds \"max_wal_senders\"", None),
+            ("at \"a\" failed: FATAL:  das Datenbanksystem fährt herunter", None),
             ("connection to server at \"a\", port 1 failed: Connection refused", None),
         ] {
-            assert_eq!(Refusal::of(message), refusal, "{message}");
+            assert_eq!(Refusal::of_login(message), refusal, "{message}");
         }
     }
 }

@@ -53,9 +53,20 @@ impl Guarded {
             let role = if at == 0 { "primary" } else { "standby" };
             let output = self.hosts.command(at, &["sh", &script, role]).output().expect("sh runs");
             assert!(output.status.success(), "{script}: {output:?}");
+            if at == 0 {
+                self.admit_tests();
+            }
             self.start_member(at);
         }
         wait_until("both standbys stream", TIMEOUT, || self.standbys_of(0) == "n2 n3");
+    }
+
+    /// Lets the tests' own address, which is no member's, log in. Standbys copy the file.
+    fn admit_tests(&self) {
+        let path = self.hosts.dir.join("quorate/agent-n1/member/pg_hba.conf");
+        let (text, own) = (std::fs::read_to_string(&path), self.hosts.network.own_address());
+        let line = format!("host all postgres {own}/32 scram-sha-256\n");
+        std::fs::write(path, text.expect("pg_hba.conf") + &line).expect("pg_hba.conf");
     }
 
     /// Starts the member of a host through its agent, and waits until it answers.

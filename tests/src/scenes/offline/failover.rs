@@ -110,6 +110,87 @@ pub(in crate::scenes) fn slow_device(chance: Seed) -> Vec<String> {
     hosts.replicas.checkers.verdict()
 }
 
+/// Lets the real fence adapter of `agent`, with these further `tables`, execute `decision`.
+fn execute(hosts: &Hosts, agent: &str, tables: &str, decision: &Decision) -> Answer {
+    let file = configure(&hosts.replicas.genesis, agent).file;
+    let text = std::fs::read_to_string(&file).expect("agent.toml");
+    std::fs::write(&file, text + tables).expect("agent.toml");
+    let config = Config::load(&file).expect("a configuration");
+    let adapters = config.adapters(&Permits::default()).expect("its adapters");
+    adapters.attach(watch::channel(hosts.replicas.trust().view()).1, &config.data_dir);
+    let action = Action::of(&decision.proposal);
+    let fence = adapters.of(action.kind).expect("a fence");
+    let order = Order {
+        proposal: decision.proposal.id(),
+        token: decision.token(),
+        deadline: Duration::from_secs(60),
+        copy: Duration::ZERO,
+        stop: CancellationToken::new(),
+    };
+    real_time().block_on(async {
+        let plan = plan_of(&"fence".parse().expect("a name"), &action);
+        let prepared = fence.prepare(&action, &plan, order.deadline).await.expect("a witness");
+        fence.execute(&prepared, &order).await.answer
+    })
+}
+
+/// A FAKE hypervisor's device says off before anybody has switched its machine (*one-writer*).
+pub(in crate::scenes) fn suspended_host(chance: Seed) -> Vec<String> {
+    let mut hosts = Hosts::new(chance);
+    let decision = decide(&mut hosts, Kind::IsolateMember, "n2", "n1");
+    let device = configure(&hosts.replicas.genesis, "n1").file.with_file_name("fence_vmware_rest");
+    write_executable(&device, "#!/bin/sh\ngrep -q action=off || exit 2\n");
+    let tables = format!(
+        "[[peer]]\nmember = \"n2\"\nprobe = \"process:///n2.pid\"\n\
+         [adapter.fence.devices.n2]\nagent = {device:?}\n"
+    );
+    match execute(&hosts, "n1", &tables, &decision) {
+        Answer::RefusedPrecondition => Vec::new(),
+        answer => vec![format!("one-writer: the fence of a suspended machine is {answer}")],
+    }
+}
+
+/// A FAKE former primary, whose `demote` deletes its data, returns after a failover (*last-copy*).
+pub(in crate::scenes) fn demotion(chance: Seed) -> Vec<String> {
+    const TABLES: &str = r#"
+[probe]
+address = "tcp://127.0.0.1:1"
+[[peer]]
+member = "n1"
+probe = "process:///n1.pid"
+[member_process]
+command = ["/bin/false"]
+pid_file = "n2.pid"
+[gate]
+directory = "../member"
+[adapter.fence]
+[adapter.failover]
+members = ["n1", "n2"]
+status = ["/bin/echo", "primary", "9"]
+promote = ["/bin/true"]
+demote = ["/bin/rm", "../member/rows"]
+"#;
+    let mut hosts = Hosts::new(chance);
+    let failover = decide(&mut hosts, Kind::Failover, "n2", "n1");
+    hosts.replicas.report("n1", &failover, Answer::Applied, Effect::Effective);
+    hosts.live(LONG);
+    let back = decide(&mut hosts, Kind::UnisolateMember, "n2", "n2");
+    let file = configure(&hosts.replicas.genesis, "n2").file;
+    let rows = file.with_file_name("../member/rows");
+    std::fs::create_dir(file.with_file_name("../member")).expect("a directory");
+    std::fs::write(&rows, "acknowledged").expect("a file");
+    let answer = execute(&hosts, "n2", TABLES, &back);
+    if rows.exists() {
+        return vec![format!("progress: the former primary is not demoted, and that is {answer}")];
+    }
+    let mut copies =
+        std::fs::read_dir(file.with_file_name("copies")).into_iter().flatten().flatten();
+    if copies.any(|copy| copy.path().join("data/rows").exists()) {
+        return Vec::new();
+    }
+    vec!["last-copy: a demotion has discarded data, and kept no copy".to_owned()]
+}
+
 /// Decides an action on `member`, and lets `executor` claim it.
 fn decide(hosts: &mut Hosts, kind: Kind, member: &str, executor: &str) -> Decision {
     let target = format!("member:{member}");

@@ -81,6 +81,7 @@ fn an_adopted_cluster_fails_over_and_rejoins_with_its_own_files_and_no_password_
     });
     site.decide("unisolate-member member:n1", &[]);
     assert_eq!(site.sql(0, "SELECT status FROM pg_stat_wal_receiver"), "streaming");
+    assert_eq!(site.slots(0), "");
     assert_eq!(site.read("data-n1/host.key"), "n1");
     assert!(site.read("data-n1/postgresql.auto.conf").contains("application_name = 'n1'"));
     let logs = MEMBERS.map(|name| site.server_log(name)).concat();

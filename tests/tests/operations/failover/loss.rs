@@ -3,6 +3,7 @@
 use quorate_harness::namespaces::End;
 use quorate_harness::postgres::{Hosts, PASSWORD};
 use quorate_harness::process::Daemon;
+use quorate_tests::manual::transcript;
 use rustix::process::Signal;
 
 use super::site::Site;
@@ -66,6 +67,17 @@ fn a_switchover_sends_all_wal_to_standbys_that_lag() {
     assert!(shown.contains("data loss 0"), "{shown}");
     assert_eq!(site.sql(1, "SELECT count(*) FROM bulk"), "30000");
     site.assert_keeps(client);
+
+    // The rejoin discards nothing, so pg_rewind touches no file.
+    site.decide("unisolate-member member:n1", &[]);
+    assert_eq!((site.slots(0), site.slots(1)), (String::new(), "n3:true".to_owned()));
+    let shown = site.effective("unisolate-member");
+    assert!(shown.contains("data loss 0") && !shown.contains("old data"), "{shown}");
+    let copies = std::fs::read_dir(site.path("quorate/agent-n1/data/copies"));
+    assert_eq!(copies.map_or(0, Iterator::count), 0);
+    site.sql(1, "SELECT pg_create_physical_replication_slot('forgotten', true)");
+    let doctor = site.quorate("doctor").1;
+    assert!(doctor.contains("forgotten"), "{doctor}");
 }
 
 #[test]
@@ -96,6 +108,18 @@ fn a_known_loss_promotes_nobody_until_it_is_accepted() {
     let shown = site.effective("failover");
     assert!(shown.contains(&format!("data loss {loss}")), "{shown}");
     assert_eq!(site.sql(1, "SELECT count(*) FROM t"), "0");
+
+    // Only n1 has the row now, and its rewind discards it.
+    site.decide("unisolate-member member:n1 --accept-loss any", &["ben"]);
+    assert_eq!(site.sql(0, "SELECT count(*) FROM t"), "0");
+    let shown = site.effective("unisolate-member");
+    let mut words = shown.split([' ', '\n', ';', ',']);
+    let copy = words.find(|it| it.contains("/data/copies/")).unwrap_or_else(|| panic!("{shown}"));
+    let script = r#"echo 'SELECT count(*) FROM t' | "$0" --single -D "$1" postgres"#;
+    let read =
+        site.hosts().command(0, &["sh", "-c", script, &Hosts::program("postgres"), copy]).output();
+    let read = transcript(&read.expect("sh runs"));
+    assert!(read.contains(r#"count = "1""#), "{read}");
 }
 
 #[test]

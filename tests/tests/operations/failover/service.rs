@@ -35,6 +35,24 @@ fn a_primary_with_slow_logins_keeps_its_power_and_a_hung_one_loses_it() {
 
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn the_superuser_is_admitted_only_from_the_present_members() {
+    let site = Site::start();
+    let (path, network) = (site.path("quorate/agent-n3/member/pg_hba.conf"), &site.hosts().network);
+    let written = std::fs::read_to_string(&path).expect("pg_hba.conf");
+    // The harness has added the last line, for this test's own address.
+    let (own, _) = written.trim_end().rsplit_once('\n').expect("lines");
+    let stale = own.replace(&format!("{}/32", network.address(1)), "192.0.2.1/32");
+    assert_ne!(stale, own);
+    std::fs::write(&path, stale + "\n").expect("pg_hba.conf");
+    site.wait("the agent of n3 reloads the file", || site.hosts().sql(&[2], "SELECT 1").is_none());
+    assert!(!site.read("quorate/agent-n3/member/pg_hba.conf").contains("192.0.2.1"));
+    let words = [&Hosts::program("psql"), "-Xw", "-d", &site.hosts().connection(&[2]), "-cSELECT"];
+    let from_n2 = site.hosts().command(1, &words).env("PGPASSWORD", PASSWORD).output();
+    assert!(from_n2.expect("psql runs").status.success());
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
 fn a_delayed_standby_is_announced_and_does_not_block_the_new_primary() {
     let site = Site::start();
     site.set(2, "recovery_min_apply_delay", "1h");

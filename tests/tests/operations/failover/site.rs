@@ -85,6 +85,7 @@ impl Site {
         let power = Some(std::thread::spawn(move || supply_power(&hosts, &ended)));
         let mut site = Self { samplers: Vec::new(), power, has_ended, guarded, _dir: dir };
         (0..3).for_each(|at| site.sample(at));
+        site.use_slots();
         site.hosts().write(&[0], "CREATE TABLE t (n int)").expect("the primary takes writes");
         let has_table = |at: u8| site.hosts().sql(&[at], "SELECT FROM t").is_some();
         site.wait("the standbys have the table", || has_table(1) && has_table(2));
@@ -96,6 +97,24 @@ impl Site {
             MEMBERS.iter().all(|agent| MEMBERS.iter().all(|member| confirms(agent, member)))
         });
         site
+    }
+
+    /// Gives each standby a replication slot, as PostgreSQL's manual advises.
+    fn use_slots(&self) {
+        for (at, name) in [(1, "n2"), (2, "n3")] {
+            self.sql(0, &format!("SELECT pg_create_physical_replication_slot('{name}', true)"));
+            self.set(at, "primary_slot_name", name);
+        }
+        self.wait("both standbys use their slots", || self.slots(0) == "n2:true n3:true");
+    }
+
+    /// Lists a server's replication slots, each with whether it is in use.
+    pub(super) fn slots(&self, at: u8) -> String {
+        let slot = "slot_name || ':' || active";
+        self.sql(
+            at,
+            &format!("SELECT string_agg({slot}, ' ' ORDER BY slot_name) FROM pg_replication_slots"),
+        )
     }
 
     pub(super) fn hosts(&self) -> &Hosts {
