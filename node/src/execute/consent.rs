@@ -11,12 +11,13 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 
+use super::reapply::Duty;
 use super::{Executor, VerifiedDecision};
 use crate::action::{Action, Prepared};
 use crate::consent::{Consent, Facts, Rule, decision_of, has_approved};
 use crate::host::patience::timeout;
 use crate::journal::Accused;
-use crate::log::trust::{BanDecision, View};
+use crate::log::trust::View;
 
 /// The time for verifying one piece of evidence.
 const VERIFY_ONE: Duration = Duration::from_secs(5);
@@ -55,19 +56,19 @@ impl Executor {
         Some(why)
     }
 
-    /// Checks a ban that is to be applied outside the slot. `was_applied` says that this host has
+    /// Checks a restriction that is to be applied outside the slot. `was_applied` says that this host has
     /// allowed it before, and has only lost it since.
-    pub(super) async fn allows_ban_again(
+    pub(super) async fn allows_again(
         &self,
-        ban: &BanDecision,
+        duty: &Duty<'_>,
         was_applied: bool,
     ) -> Result<(), String> {
         let view = self.view.borrow().clone();
         let consent = self.consent(&view).filter(|_| !mutant::is("reapply-without-consent"));
         let Some(consent) = consent else { return Ok(()) };
         let facts = Facts { is_approved: was_applied, is_verified: false };
-        let Err(why) = consent.judge(Kind::BanPeer, facts) else { return Ok(()) };
-        match decision_of(&*self.quorum, &self.cluster, ban.token.number, ban.proposal).await {
+        let Err(why) = consent.judge(duty.action.kind, facts) else { return Ok(()) };
+        match decision_of(&*self.quorum, &self.cluster, duty.token.number, duty.proposal).await {
             Some(decision) => self.judge_consent(&consent, &view, &decision, None).await,
             None => Err(format!("no coordinator returns the decision, and {why}")),
         }

@@ -310,6 +310,14 @@ impl Adapter for Modes {
         Execution::failed(failures.join("; "))
     }
 
+    /// A mode that is on keeps its timer.
+    async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
+        if prepared.witness.iter().any(|(_, it)| it.value() == Some("on")) {
+            return Execution::new(Answer::AlreadyApplied, "it is on");
+        }
+        self.execute(prepared, order).await
+    }
+
     async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
         let action = &prepared.action;
         let after = self.measure(action, ASK).await;

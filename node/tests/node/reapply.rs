@@ -1,4 +1,5 @@
-//! An agent that was away applies the bans in force, and lifts those that ended meanwhile.
+//! An agent that was away applies the bans in force, and lifts those that ended meanwhile. Other
+//! restrictions are applied again when they lapse.
 
 use std::fs;
 use std::path::PathBuf;
@@ -181,6 +182,67 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
         site.after(1).await;
         assert!(site.executed().is_empty(), "a ban that is {name}");
     }
+}
+
+impl Site {
+    /// Returns an agent whose FAKE program measures its restriction, and which has imposed one of `kind`.
+    fn restricted(kind: Kind, params: &[&str]) -> Self {
+        let mut site = Self::new();
+        let program =
+            PROGRAM.replace("\"effect\":\"effective\"", "\"effect\":\"'$effect'\"").replace(
+                "case $request",
+                "effect=effective; [ $listed = yes ] || effect=ineffective\ncase $request",
+            );
+        let table = format!(
+            "[adapter.exec]\nkinds = [\"{kind}\"]\ncommand = [\"sh\", \"-c\", '''{program}''', {:?}]",
+            site.directory.path()
+        );
+        site.stage.executor.adapters = Adapters::none().with(configured(kind, &table));
+        site.execute_on("n1", 1, kind, params);
+        fs::write(site.list(), "").expect("the restriction");
+        site
+    }
+
+    fn execute_on(&mut self, agent: &str, number: u64, kind: Kind, params: &[&str]) {
+        let proposal = self.world.proposal(kind, "member:n4", &[agent], params);
+        let index = self.world.decide(&proposal, None);
+        over_with(&mut self.world, number, index, agent, (Answer::Applied, Effect::Effective));
+    }
+
+    /// Lets the system forget the restriction, and returns whether it comes back.
+    async fn outlasts_restart(&mut self) -> bool {
+        fs::remove_file(self.list()).expect("a restart");
+        self.after(20).await;
+        self.list().exists()
+    }
+}
+
+#[tokio::test]
+async fn an_isolation_or_a_halt_is_imposed_again_until_it_is_lifted() {
+    for (kind, lift) in [(Kind::IsolateMember, Kind::UnisolateMember), (Kind::Halt, Kind::Resume)] {
+        let mut site = Site::restricted(kind, &[]);
+        site.after(20).await;
+        assert!(site.executed().is_empty(), "{kind} is still in effect");
+        site.execute_on("n2", 2, Kind::Redistribute, &[]);
+        assert!(site.outlasts_restart().await, "{kind}");
+        site.execute_on("n1", 3, lift, &[]);
+        assert!(!site.outlasts_restart().await, "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn a_mode_ends_only_on_the_hosts_that_resume_and_keeps_its_end() {
+    let mut site = Site::restricted(Kind::Quiesce, &["for-ms 50000"]);
+    site.execute_on("n2", 2, Kind::Resume, &[]);
+    assert!(site.outlasts_restart().await);
+    assert!(site.executed()[0].contains("30000"), "{:?}", site.executed());
+    site.after(20).await;
+    assert!(!site.outlasts_restart().await);
+}
+
+#[tokio::test]
+async fn a_closed_gate_is_not_imposed_again() {
+    assert!(!Site::restricted(Kind::IsolateMember, &["gate closed"]).outlasts_restart().await);
 }
 
 #[tokio::test]

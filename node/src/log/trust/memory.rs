@@ -17,7 +17,7 @@ use quorate_attest::number::{Epoch, FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::registers::{Registers, read_memory};
-use super::{Anchor, Bans, Isolations, Trust, TrustRefused, View};
+use super::{Anchor, Bans, Imposed, Isolations, Trust, TrustRefused, View};
 use crate::journal::Pinned;
 
 const HEADER: &[u8] = b"quorate-memory/v1\n";
@@ -87,6 +87,7 @@ fn read_stored(pinned: &Pinned) -> std::io::Result<(History, Registers, Option<F
     let bytes = &mut pinned.history.as_slice();
     let history = History::deserialize(bytes)?;
     let (bans, isolations) = (Bans::read(bytes)?, Isolations::read(bytes)?);
+    Imposed::read(bytes)?;
     let registers = Registers::read(bytes)?;
     let registers = registers.unwrap_or_else(|| Registers::of(&history, &bans, &isolations));
     Ok((history, registers, FormerRegisters::read(bytes)?))

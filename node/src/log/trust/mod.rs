@@ -23,6 +23,7 @@ mod bans;
 mod doubt;
 mod draft;
 mod hearing;
+mod imposed;
 mod isolations;
 mod memory;
 mod pin;
@@ -52,6 +53,7 @@ use self::doubt::Doubt;
 pub use self::doubt::Doubted;
 pub use self::draft::{Accounts, Draft, Finding, Replay};
 use self::hearing::HeadConfirmations;
+pub(crate) use self::imposed::{DURATION_PARAMS, Imposed};
 pub(crate) use self::isolations::{Isolation, Isolations, Succession};
 pub use self::memory::{Difference, Testimony};
 use self::memory::{FormerRegisters, Recall};
@@ -114,6 +116,7 @@ pub(super) struct VerifiedLog {
     pub(super) verified: VerifiedHead,
     pub(super) bans: Bans,
     pub(super) isolations: Isolations,
+    pub(super) imposed: Imposed,
     registers: Registers,
 }
 
@@ -155,6 +158,7 @@ impl Trust {
         let history = History::deserialize(&mut bytes).map_err(unreadable)?;
         let bans = Bans::read(&mut bytes).map_err(unreadable)?;
         let isolations = Isolations::read(&mut bytes).map_err(unreadable)?;
+        let imposed = Imposed::read(&mut bytes).map_err(unreadable)?;
         let registers = Registers::read(&mut bytes).map_err(unreadable)?;
         let registers = registers.unwrap_or_else(|| Registers::of(&history, &bans, &isolations));
         let remembered = FormerRegisters::read(&mut bytes).map_err(unreadable)?.map(Arc::new);
@@ -163,7 +167,7 @@ impl Trust {
         check_root(&history, &head, OWN)?;
         let mut trust = Self { amendments, remembered, ..Self::new(anchor) };
         trust.has_pin = trust.check_stored(&history)?;
-        trust.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
+        trust.adopt(VerifiedLog { history, head, verified, bans, isolations, imposed, registers });
         Ok(trust)
     }
 
@@ -350,9 +354,10 @@ impl Trust {
         self.has_pin = true;
         self.roots.extend(reached.roots);
         self.hearing.note(id, (&reached.history, &verified), now);
-        let ProvisionalLeaves { history, bans, isolations, registers, evidence, .. } = reached;
+        let ProvisionalLeaves { history, bans, isolations, imposed, registers, evidence, .. } =
+            reached;
         self.remembered.take_if(|it| it.is_part_of(&history, &registers));
-        self.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
+        self.adopt(VerifiedLog { history, head, verified, bans, isolations, imposed, registers });
         self.judge_doubt()?;
         Ok(Advance { evidence, grew: Growth::Larger })
     }

@@ -11,7 +11,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
 
-use super::{Bans, Isolations, ROOTS_MAX, Registers, TrustRefused, VerifiedLog};
+use super::{Bans, Imposed, Isolations, ROOTS_MAX, Registers, TrustRefused, VerifiedLog};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -36,6 +36,7 @@ pub(super) struct ProvisionalLeaves {
     pub(super) history: History,
     pub(super) bans: Bans,
     pub(super) isolations: Isolations,
+    pub(super) imposed: Imposed,
     pub(super) registers: Registers,
     pub(super) roots: VecDeque<(TreeSize, Hash)>,
     pub(super) evidence: Vec<(Digest, VerifierKey)>,
@@ -140,6 +141,7 @@ impl Source {
             (Some(ahead), _) => ahead,
             (none, Some(base)) => none.insert(ProvisionalLeaves {
                 isolations: base.isolations.clone(),
+                imposed: base.imposed.clone(),
                 registers: base.registers.clone(),
                 ..ProvisionalLeaves::on(base.history.clone(), base.bans.clone())
             }),
@@ -190,6 +192,7 @@ impl ProvisionalLeaves {
     fn note(&mut self, leaf: &Leaf) {
         self.bans.note(&self.history, leaf);
         self.isolations.note(&self.history, leaf);
+        self.imposed.note(&self.history, leaf);
         self.registers.note(&self.history, &mut self.bans, &mut self.isolations, leaf);
     }
 
@@ -198,6 +201,7 @@ impl ProvisionalLeaves {
             history,
             bans,
             isolations: Isolations::default(),
+            imposed: Imposed::default(),
             registers: Registers::default(),
             roots: VecDeque::new(),
             evidence: Vec::new(),

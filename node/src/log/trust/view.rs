@@ -14,7 +14,9 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::{FencingToken, TreeSize};
 
-use super::{Amendments, Bans, HeadConfirmations, Isolations, Recall, VerifiedLog, is_dated_ahead};
+use super::{
+    Amendments, Bans, HeadConfirmations, Imposed, Isolations, Recall, VerifiedLog, is_dated_ahead,
+};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -96,6 +98,7 @@ pub struct View {
     amendments: Amendments,
     bans: Bans,
     isolations: Isolations,
+    imposed: Imposed,
     pub(super) recall: Recall,
 }
 
@@ -118,6 +121,7 @@ impl View {
             amendments: amendments.clone(),
             bans: trusted.map(|trusted| trusted.bans.clone()).unwrap_or_default(),
             isolations: trusted.map(|trusted| trusted.isolations.clone()).unwrap_or_default(),
+            imposed: trusted.map(|trusted| trusted.imposed.clone()).unwrap_or_default(),
             is_heard: hearing.enough,
             served: hearing.served,
             history: trusted.map(|trusted| Arc::new(trusted.history.clone())),
@@ -133,6 +137,7 @@ impl View {
         let mut history = borsh::to_vec(self.history()?).ok()?;
         self.bans.write(&mut history).ok()?;
         self.isolations.write(&mut history).ok()?;
+        self.imposed.write(&mut history).ok()?;
         self.recall.write(self.history()?, &mut history).ok()?;
         self.amendments.write(&mut history).ok()?;
         Some(Pinned { head: self.note.as_ref()?.to_vec(), history })
@@ -185,6 +190,11 @@ impl View {
     /// Returns the members whose gates a decision has closed.
     pub(crate) fn isolations(&self) -> &Isolations {
         &self.isolations
+    }
+
+    /// Returns the restrictions that only the guarded system holds.
+    pub(crate) fn imposed(&self) -> &Imposed {
+        &self.imposed
     }
 
     /// Returns the newest head.
