@@ -49,8 +49,18 @@ impl Roster<'_> {
         let line = self.charter.cluster(self.cluster);
         let system = line.and_then(|line| systems::profile(line.adapter.as_str()));
         let is_shared = system.is_some_and(|system| system.shared_engine.is_some());
+        // An isolation often follows a host's loss before that host's agent counts as silent.
+        let isolated = self.charter.member_named(self.cluster, target);
+        let isolated = isolated.filter(|_| kind == Kind::IsolateMember);
+        let is_passed_over = |line: &AgentLine| {
+            isolated.as_ref() == Some(&line.member)
+                && (is_shared || self.has_missed_failure(line))
+                && self.running().any(|other| other.member != line.member)
+        };
         let is_lost = |line: &AgentLine| {
-            names(LOST_PARAM, line) || is_shared && self.is_suspected(line) && !self.is_heard(line)
+            names(LOST_PARAM, line)
+                || is_shared && self.is_suspected(line) && !self.is_heard(line)
+                || is_passed_over(line)
         };
         default_executors((self.charter, self.cluster), (kind, target, params), |line| {
             let rank = (!names(TO_PARAM, line), self.is_suspected(line), !self.is_heard(line));
@@ -84,6 +94,14 @@ impl Roster<'_> {
         self.facts.of(line.key.name(), &line.member).is_some_and(|(reading, observed)| {
             !self.is_heard(line) || reading == Reading::Up && observed <= since
         })
+    }
+
+    /// Returns whether another agent has seen the member of `line` fail, and its own has said nothing since.
+    fn has_missed_failure(&self, line: &AgentLine) -> bool {
+        let heard = self.facts.last_heard(line.key.name());
+        let seen = self.running().filter_map(|it| self.facts.of(it.key.name(), &line.member));
+        let mut failures = seen.filter(|(reading, _)| *reading != Reading::Up);
+        failures.any(|(_, since)| heard < Some(since) && self.is_silent_since(line, since))
     }
 
     fn is_heard(&self, line: &AgentLine) -> bool {

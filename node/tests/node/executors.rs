@@ -65,6 +65,14 @@ fn an_agent_is_not_silent_because_it_is_idle_or_its_member_is_down() {
 }
 
 #[test]
+fn an_isolation_passes_over_an_agent_that_has_said_nothing_since_its_member_failed() {
+    let just_lost = [("n1", "n1", Up, 4), LOST[1], LOST[2]];
+    assert_eq!(chosen(&just_lost, &[], Kind::IsolateMember, "member:n1"), "n2");
+    let cut_off = [just_lost[0], LOST[1], ("n1", "n2", Unreachable, 0)];
+    assert_eq!(chosen(&cut_off, &[], Kind::IsolateMember, "member:n1"), "n1");
+}
+
+#[test]
 fn an_agent_that_has_not_reported_since_its_member_failed_is_silent() {
     let is_silent = |own: Sighting| {
         with_roster(&[own, LOST[1]], &[], |roster| {
