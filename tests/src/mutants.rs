@@ -488,6 +488,8 @@ pub const ALL: &[Mutant] = &[
         "one agent's false height makes the other validators seem to lag, and holds back a ban"),
     mutant("needed-signer-restarted", "no-harm", "needed-signer",
         "observers restart a validator without RPC, although the running chain needs its votes"),
+    mutant("active-signer-restarted", "no-harm", "needed-signer",
+        "observers restart a validator whose key still votes"),
     mutant("unconfirmed-probe-votes", "no-harm", "needed-signer",
         "an observer approves a restart although its probe of that member has never passed"),
     mutant("gate-opens-mid-swap", "no-harm", "mid-swap",

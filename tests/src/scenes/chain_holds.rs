@@ -30,7 +30,7 @@ use crate::sim::draft::Draft;
 use crate::sim::gates::configure;
 use crate::sim::genesis::{MEMBERS, cluster};
 
-use self::State::{Lags, Lies, Stopped, Unreadable, Works};
+use self::State::{Lags, Lies, Moved, SignsUnread, Stopped, Unreadable, Works};
 
 /// The seconds that the voter gets, which are enough for two checks.
 const SECONDS: u32 = 8;
@@ -46,6 +46,10 @@ enum State {
     /// Its process runs, but its RPC does not.
     Unreadable,
     Stopped,
+    /// It stopped long ago, and its key votes from another host.
+    Moved,
+    /// It lost its RPC long ago, and still votes.
+    SignsUnread,
 }
 
 /// A proposal that n1 is asked about.
@@ -83,6 +87,8 @@ pub(super) fn restart(chance: Seed) -> Vec<String> {
         case([Works, Works, Works, Works, Unreadable], true),
         case([Works, Works, Works, Stopped, Stopped], true),
         case([Works, Works, Works, Stopped, Unreadable], false),
+        case([Works, Works, Works, Works, Moved], false),
+        case([Works, Works, Works, Works, SignsUnread], false),
         Case { standing: "unconfirmed", ..case([Works, Works, Works, Works, Unreadable], false) },
     ];
     play(chance, &draft, &cases)
@@ -116,7 +122,8 @@ fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
     config.probe.peers.push(("n5".parse().expect("a member"), probe));
     let charter = replicas.genesis.charter.statement.clone();
 
-    let mut agent = TestAgent::enrol(replicas).with_adapter(running_chain());
+    let shows_votes = matches!(case.members[4], Moved | SignsUnread);
+    let mut agent = TestAgent::enrol(replicas).with_adapter(running_chain(shows_votes));
     agent.api.readings = Some(watch::channel(notes).1);
     agent.api.lists_readings = case.is_listed;
     agent.api.open.push(OpenProposal { proposal, stage: Stage::Voting });
@@ -156,6 +163,8 @@ fn note(replicas: &Replicas, (label, state): (&str, State)) -> Signed<ReadingNot
         Lies => (Source::Running, 9_999, Some(true)),
         Unreadable => (Source::Memory, 90, None),
         Stopped => (Source::Disk, 90, Some(false)),
+        Moved => (Source::Disk, 10, Some(false)),
+        SignsUnread => (Source::Memory, 10, None),
     };
     let mut reading = Reading::at(Some(height));
     reading.participating = participating;

@@ -71,9 +71,11 @@ fn ban(chance: Seed, course: Course) -> Effect {
 }
 
 /// Returns a fake chain of all members that no action stops.
-pub(super) fn running_chain() -> Arc<dyn Adapter> {
+pub(super) fn running_chain(shows_votes: bool) -> Arc<dyn Adapter> {
     let (is_banned, height) = (AtomicBool::new(false), AtomicU64::new(100));
-    Arc::new(FakeChain { course: Course::GoesOn, is_banned, height })
+    // Nothing is banned here, so neither course ever stops.
+    let course = if shows_votes { Course::Stops } else { Course::GoesOn };
+    Arc::new(FakeChain { course, is_banned, height })
 }
 
 /// A fake firewall, and a fake chain that makes a block whenever it is asked.

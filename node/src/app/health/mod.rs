@@ -327,17 +327,17 @@ impl HealthWatch {
     /// Returns the state of the member's process, and its id if the manager names one.
     async fn ask_manager(&self, probed: Probed) -> (ProcessState, Option<i32>) {
         let Probed { reading, has_answered, .. } = probed;
+        let has_waiting_gate = self.adapters.agent().own_health().has_waiting_gate(GATE_PASSES);
         let (process, main) = match self.adapters.remains.service() {
             Some(service) => match service.running().await {
                 Ok(Some(run)) => {
-                    let state =
-                        if run.is_at_gate() { ProcessState::AtGate } else { ProcessState::Runs };
+                    // The first process of a container need not be its gate.
+                    let waits = reading == Reading::Down && !has_answered && has_waiting_gate;
+                    let is_at_gate = run.is_at_gate() || waits;
+                    let state = if is_at_gate { ProcessState::AtGate } else { ProcessState::Runs };
                     (state, run.pid().and_then(|pid| i32::try_from(pid).ok()))
                 }
-                Ok(None)
-                    if self.adapters.agent().own_health().has_waiting_gate(GATE_PASSES)
-                        || service.waits_at_gate_condition().await =>
-                {
+                Ok(None) if has_waiting_gate || service.waits_at_gate_condition().await => {
                     (ProcessState::AtGate, None)
                 }
                 Ok(None) if service.is_starting_or_running().await => (ProcessState::Pending, None),

@@ -44,7 +44,7 @@ pub(crate) struct ChainSight {
     stall: Option<String>,
     pub(crate) conflicts: Arc<Vec<Conflict>>,
     /// The other members, unless the coordinators do not list their readings.
-    others: Option<Arc<Others>>,
+    pub(crate) others: Option<Arc<Others>>,
     /// The history that most of them share, if the liars alone cannot have named it; several in a tie.
     networks: Vec<Word>,
     pub(crate) digests: Arc<Vec<StateDigest>>,

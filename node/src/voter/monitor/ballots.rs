@@ -130,6 +130,9 @@ impl Monitor {
         {
             return Ok(Evidence::Missing(why.to_string()));
         }
+        if let Some(why) = self.active_signer(proposal) {
+            return Ok(Evidence::Missing(why));
+        }
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
             let (liveness, agreement) = (&state.liveness, &state.agreement);

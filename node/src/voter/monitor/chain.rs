@@ -41,9 +41,10 @@ impl Monitor {
     pub(super) fn follow_chain(&self) -> JoinSet<()> {
         let (mut task, adapters) = (JoinSet::new(), self.adapters.clone());
         if adapters.chain().is_some() {
+            let readings = self.readings();
             task.spawn(async move {
                 let (agent, Some(chain)) = (adapters.agent(), adapters.chain()) else { return };
-                follow_chain(chain, agent.readings(), agent.chain()).await;
+                follow_chain(chain, Some(&readings), agent.chain()).await;
             });
         }
         task

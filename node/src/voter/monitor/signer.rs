@@ -1,20 +1,57 @@
-//! Holds back the automatic restart of a validator that may still carry its chain.
+//! Holds back the restart of a validator that may still sign.
 //!
-//! A node can lose its RPC and go on signing, and its next process may never join consensus.
+//! A node can lose its RPC and go on signing, and its next process may never join consensus. And if its key
+//! has moved to another host, a start makes a second signer.
 
 use quorate_attest::history::History;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::FRESH;
 use quorate_attest::remediation::Kind;
 use quorate_proto::shell;
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside};
+use crate::action::Action;
+use crate::action::chain::{ChainState, OtherState};
 use crate::probe::detect::MemberView;
 use crate::reading::is_needed;
 
+/// Returns whether the key of `member` has lately voted for a block that its node, last read at `height`,
+/// cannot have reached. A reading may be old, and the votes of the last blocks may still arrive.
+fn signs_beyond(state: &ChainState, member: &MemberId, height: u64, shown_within: u64) -> bool {
+    let unread = u128::from(FRESH.get()) / state.block_time.as_millis().max(1);
+    let reach = height.saturating_add(u64::try_from(unread + 2).unwrap_or(u64::MAX));
+    state
+        .validator(member)
+        .is_some_and(|it| it.voted > Some(reach) && state.signs(it, shown_within))
+}
+
 impl Monitor {
+    /// Explains why the target of a restart must stay as it is, if its key still signs.
+    pub(super) fn active_signer(&self, proposal: &Proposal) -> Option<String> {
+        let chain = self.adapters.chain().filter(|_| !mutant::is("active-signer-restarted"))?;
+        let target = proposal.target_member().filter(|_| proposal.kind == Kind::Restart)?;
+        let sight = self.adapters.agent().chain().borrow().clone();
+        let (state, own) = (sight.state.as_deref()?, sight.others.as_ref()?.members.get(&target)?);
+        if !signs_beyond(state, &target, own.height?, chain.votes_show_within(state)) {
+            return None;
+        }
+        match own.state {
+            OtherState::Stopped => Some(format!(
+                "the key of {target} signs on another host, so a start would sign twice; stop that \
+                 node, or remove the key from {target}"
+            )),
+            OtherState::Unreadable if !Action::of(proposal).is_planned_restart() => Some(format!(
+                "{target} still signs, so it does not hang; repair its RPC, or use `quorate restart`"
+            )),
+            OtherState::Unreadable | OtherState::Runs | OtherState::Idle | OtherState::Silent => {
+                None
+            }
+        }
+    }
+
     /// Returns the target of an automatic restart, if no block can be made without it.
     pub(super) fn needed_signer(
         &self,
@@ -64,5 +101,35 @@ impl Monitor {
             };
             let _stopped = tell.send(CallResult::Judged { proposal, verdict }).await;
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::action::chain::{Validator, ValidatorName};
+
+    #[test]
+    fn a_key_signs_beyond_its_node_only_with_a_recent_vote_far_past_the_last_reading() {
+        let member: MemberId = "n1".parse().unwrap();
+        let signs = |read, voted| {
+            let name = ValidatorName::Member(member.clone());
+            let state = ChainState {
+                height: 100,
+                age: Duration::ZERO,
+                block_time: Duration::from_secs(1),
+                overdue_at: None,
+                validators: vec![Validator { name, power: 1, voted }],
+                peers: Vec::new(),
+                peer_minimum: None,
+            };
+            signs_beyond(&state, &member, read, 2)
+        };
+        assert!(signs(40, Some(99)), "the key has moved");
+        assert!(!signs(90, Some(100)), "it has just crashed, with a late reading");
+        assert!(!signs(40, Some(80)), "the other signer has stopped");
+        assert!(!signs(40, None));
     }
 }
