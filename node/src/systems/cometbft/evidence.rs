@@ -6,13 +6,15 @@
 
 use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
+use curve25519_dalek::edwards::CompressedEdwardsY;
+use curve25519_dalek::{EdwardsPoint, Scalar};
 use data_encoding::{HEXLOWER_PERMISSIVE as HEX, HEXUPPER};
 use ed25519_dalek::{Signature, VerifyingKey};
 use prost::Message as _;
 use quorate_proto::wkt::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
+use sha2::{Digest as _, Sha256, Sha512};
 
 use crate::probe::json_rpc;
 use crate::remediations::ban::evidence::chain::Protocol;
@@ -199,7 +201,7 @@ impl Vote {
         let signature = Base64::decode_vec(&self.signature).ok();
         let signature = signature.and_then(|bytes| Signature::from_slice(&bytes).ok());
         let signed = vote.encode_length_delimited_to_vec();
-        if signature.is_none_or(|signature| key.verify_strict(&signed, &signature).is_err()) {
+        if signature.is_none_or(|signature| !is_signed(key, &signed, &signature)) {
             return Err(format!(
                 "has no valid signature for chain {chain}: it is forged or of another chain"
             ));
@@ -247,6 +249,23 @@ impl Vote {
     }
 }
 
+/// Verifies a signature by ZIP-215, as CometBFT does. `ed25519-dalek` refuses some that the chain counts, so
+/// a validator could choose those and never be banned.
+fn is_signed(key: &VerifyingKey, message: &[u8], signature: &Signature) -> bool {
+    let commitment = CompressedEdwardsY(*signature.r_bytes()).decompress();
+    let response = Scalar::from_canonical_bytes(*signature.s_bytes()).into_option();
+    let Some((commitment, response)) = commitment.zip(response) else { return false };
+    let hash = Sha512::new().chain_update(signature.r_bytes()).chain_update(key.as_bytes());
+    let challenge =
+        Scalar::from_bytes_mod_order_wide(&hash.chain_update(message).finalize().into());
+    let expected = EdwardsPoint::vartime_double_scalar_mul_basepoint(
+        &challenge,
+        &-key.to_edwards(),
+        &response,
+    );
+    (expected - commitment).is_small_order()
+}
+
 fn unhex(text: &str) -> Result<Vec<u8>, String> {
     HEX.decode(text.as_bytes()).map_err(|_| "has a hash that is not hex".to_owned())
 }
@@ -283,4 +302,24 @@ struct CanonicalParts {
     total: u32,
     #[prost(bytes = "vec", tag = "2")]
     hash: Vec<u8>,
+}
+
+#[cfg(test)]
+mod tests {
+    use curve25519_dalek::constants::EIGHT_TORSION;
+
+    use super::*;
+
+    #[test]
+    fn a_signature_with_a_part_of_small_order_counts_as_it_does_on_the_chain() {
+        let (secret, nonce) = (Scalar::from(7_u8), Scalar::from(11_u8));
+        let key = VerifyingKey::from(EdwardsPoint::mul_base(&secret));
+        let commitment = (EdwardsPoint::mul_base(&nonce) + EIGHT_TORSION[1]).compress().0;
+        let hash = Sha512::digest([&commitment[..], key.as_bytes(), b"vote"].concat());
+        let response = nonce + Scalar::from_bytes_mod_order_wide(&hash.into()) * secret;
+        let signature = Signature::from_components(commitment, response.to_bytes());
+        assert!(key.verify_strict(b"vote", &signature).is_err());
+        assert!(is_signed(&key, b"vote", &signature));
+        assert!(!is_signed(&key, b"other", &signature));
+    }
 }
