@@ -38,6 +38,7 @@ use self::cluster::{Cluster, Node, Vault, ask};
 pub(crate) use self::config::build;
 use self::declare::Declare;
 use self::judge::{diverged, done, floor, lost, stopped_first};
+use self::preflight::check_catch_up;
 use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
 use crate::action::role::{ClusterView, Roles};
@@ -358,10 +359,13 @@ impl Adapter for LedgerAdapter {
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         if let (Kind::DeclareDead, Some(declare)) = (action.kind, &self.declare) {
-            return self.before_declaration(declare, action, plan, deadline).await;
+            return self
+                .before_declaration(declare, action, plan, deadline)
+                .await
+                .map(check_catch_up);
         }
         if let (Kind::Readmit, Some(declare)) = (action.kind, &self.declare) {
-            return self.before_join(declare, action, plan, deadline).await;
+            return self.before_join(declare, action, plan, deadline).await.map(check_catch_up);
         }
         let wanted = wanted(action)?;
         if !self.nodes.iter().any(|node| node.member == member(action)) {
@@ -373,7 +377,8 @@ impl Adapter for LedgerAdapter {
         }
         let preconditions = self.conditions(action, &wanted, &now);
         let witness = now.witness();
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        let (action, plan) = (action.clone(), plan.clone());
+        Ok(check_catch_up(Prepared { action, plan, witness, preconditions }))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -7,12 +7,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::Word;
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_platform::{blocking, file};
 use quorate_proto::shell;
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
+use super::preflight::{EXPORT, too_long_for_new_node};
 use crate::action::{DiskError, MemberReader};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
@@ -85,6 +87,11 @@ impl MemberReader for LedgerAdapter {
             return Ok(disk);
         }
         Err(DiskError::Unsupported(Some("only a start of the Ledger gives its heights".to_owned())))
+    }
+
+    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+        let why = too_long_for_new_node(&self.ask(deadline / 2).await.witness())?;
+        Trouble::new("cannot-rejoin", format!("it cannot come back: {why}"), EXPORT)
     }
 
     async fn was_started(&self) -> Option<bool> {

@@ -154,9 +154,12 @@ async fn a_replica_that_recovery_does_not_mend_is_removed_wiped_and_added() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     let dead = two_nodes().await;
-    add_blocks(&dead, 30).await;
     let (joiner, action) = rejoin(&dead);
     let before = prepared(&*joiner, &action).await;
+    add_blocks(&dead, 30).await;
+    assert_eq!(unmet(&prepared(&*joiner, &action).await), "catch-up");
+    let obstacle = joiner.roles().reader.expect("a reader").start_obstacle(SOON).await;
+    assert_eq!(obstacle.expect("an obstacle").cause.as_str(), "cannot-rejoin");
     let done = joiner.execute(&before, &order(Duration::from_secs(12))).await;
     assert_eq!(done.answer, Answer::Failed, "{done:?}");
     assert!(done.detail.contains("crashes") && done.detail.contains("undone"), "{done:?}");
@@ -193,10 +196,10 @@ async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_le
     let plan = plan_of(&"inferadb-ledger".parse().expect("a name"), &action);
     let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
     assert_eq!((preflight.position, survivor.roles().position(SOON).await), (Some(45), Some(45)));
-    for words in ["catch up on 45 blocks", "n3 had 2 more blocks of vault 1/10"] {
-        assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
-    }
+    let words = "n3 had 2 more blocks of vault 1/10";
+    assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
     let before = prepared(&*survivor, &action).await;
+    assert_eq!(unmet(&before), "catch-up");
     let verdict = reseat(&dead, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     assert!(verdict.difference.contains("crashes"), "{verdict:?}");
