@@ -86,6 +86,12 @@ impl Site {
         self.write_file(host, RUN, &script)
     }
 
+    /// Runs a guarded member's own command once, around its gate.
+    pub(crate) fn start_ungated(&self, host: Host) -> Result<()> {
+        self.install_supervisor(host)?;
+        self.must(host, &format!("setsid -f sh {RUN} >>{MEMBER_LOG} 2>&1")).map(drop)
+    }
+
     /// Stops a member in order, and waits for its end. A fence device may cut that short.
     pub(crate) fn stop_member(&self, host: Host) -> Result<()> {
         let stopped = self.must(host, "member-stop").map(drop);

@@ -50,6 +50,8 @@ pub(crate) struct Write {
     pub began_ms: u64,
     pub ended_ms: u64,
     pub result: WriteResult,
+    /// The system's own number for it, such as etcd's revision, if the command printed `counter N`.
+    pub counter: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -137,7 +139,9 @@ impl Site {
             None => WriteResult::Unknown,
         };
         let member = self.member(host).unwrap_or_default();
-        let write = Write { key, host, member, began_ms, ended_ms, result };
+        let counter =
+            output.stdout.lines().find_map(|it| it.strip_prefix("counter ")?.parse().ok());
+        let write = Write { key, host, member, began_ms, ended_ms, result, counter };
         self.clients.record.blocking_lock().push(write);
         self.logs.write(&write, format_args!("{step:?} {row}"), &output);
         (write, output)

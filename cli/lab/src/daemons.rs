@@ -152,6 +152,7 @@ impl Site {
     pub(crate) fn start_daemon(&self, host: Host, daemon: Daemon) -> Result<()> {
         match (self.mode, daemon) {
             (crate::Mode::Bare, _) => return Ok(()),
+            (_, Daemon::Agent) if self.agentless.blocking_lock().contains(&host) => return Ok(()),
             (crate::Mode::Histories, _) => self.shorten_timers(host, daemon)?,
             (crate::Mode::Guarded, Daemon::Coordinator) => {
                 self.edit(host, &daemon.config(), add_sink)?;
@@ -180,6 +181,29 @@ impl Site {
         let (stop, runs) = (daemon.signal("TERM"), daemon.signal("0"));
         let script = format!("{stop}; while {runs}; do sleep 0.1; done");
         self.manage(host, &format!("stop the {daemon}"), &script)
+    }
+
+    /// Stops the agent on `host`, and keeps it from starting at a boot.
+    pub(crate) fn disable_agent(&self, host: Host) -> Result<()> {
+        self.agentless.blocking_lock().insert(host);
+        self.stop_daemon(host, Daemon::Agent)
+    }
+
+    /// Returns whether any agent is disabled.
+    pub(crate) fn lacks_agents(&self) -> bool {
+        !self.agentless.blocking_lock().is_empty()
+    }
+
+    /// Returns whether a host that is on cannot reach the workstation.
+    pub(crate) fn is_partitioned(&self) -> bool {
+        self.rack.blocking_lock().machines.iter().any(|it| it.power.is_some() && it.segment != 0)
+    }
+
+    /// Starts the disabled agents again.
+    pub(crate) fn enable_agents(&self) -> Result<()> {
+        let hosts = std::mem::take(&mut *self.agentless.blocking_lock());
+        let mut on = hosts.into_iter().filter(|host| self.is_on(*host));
+        on.try_for_each(|host| self.start_daemon(host, Daemon::Agent))
     }
 
     /// Kills the daemon, and leaves it stopped.

@@ -30,6 +30,7 @@ mod tryout;
 mod view;
 mod volume;
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::Write as _;
@@ -103,6 +104,8 @@ pub(crate) struct Site {
     logs: Logs,
     /// Whether the charter lets decisions expire early.
     expires_early: AtomicBool,
+    /// The hosts on which no agent is started.
+    agentless: Mutex<BTreeSet<Host>>,
     is_closed: AtomicBool,
     sandbox: Sandbox,
 }
@@ -179,6 +182,7 @@ impl Lab {
                 clients: Clients::default(),
                 logs: Logs::create(&sandbox)?,
                 expires_early: AtomicBool::new(false),
+                agentless: Mutex::default(),
                 is_closed: AtomicBool::new(false),
                 sandbox,
             });

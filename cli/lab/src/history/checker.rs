@@ -1,6 +1,7 @@
 //! Checks a history from the clients' records and the signed log alone. Times are Unix milliseconds.
 
 mod claim;
+mod clients_view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +9,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_ops::clock::span;
 
 pub(super) use self::claim::Claim;
+pub(super) use self::clients_view::{STATUS_LAG, Sighting, check_counters, check_status};
 use super::violation::{Checked, Part, Requirement, Violation};
 
 /// The time in which a write follows an effective restart or failover.
@@ -32,10 +34,14 @@ pub(super) struct Write {
 pub(super) struct Action {
     /// Its token, kind and target.
     pub name: String,
-    /// The loss that its voted text accepts, if it chooses the data with which the cluster goes on.
+    /// The loss that its voted text accepts, if it names one or chooses the data with which the cluster goes on.
     pub accepts: Option<Claim>,
     /// The loss that its executor signed afterwards, if that is known.
     pub signed: Option<Claim>,
+    /// Whether its outcome names a copy of the data that it replaced.
+    pub keeps_copy: bool,
+    /// Whether it lets a member back in by changing that member's data in place.
+    pub rewinds: bool,
     /// The member that it starts alone.
     pub survivor: Option<String>,
     /// The members that may not start until a later action admits them.
@@ -106,6 +112,8 @@ pub(super) struct Records {
     /// In the order of their starts.
     pub actions: Vec<Action>,
     pub periods: Vec<Period>,
+    /// The times at which a member's data was replaced without a decision.
+    pub disk_changes: Vec<(&'static str, u64)>,
 }
 
 /// Returns the first violation. `limit` is the time that the operator has in each period.
@@ -124,6 +132,7 @@ pub(super) fn check(records: &Records, limit: u64) -> Checked {
         review.announced_loss()?;
         review.signed_loss(records)?;
         review.later_losses()?;
+        review.rewinds(records)?;
         review.true_outcomes(records)?;
         review.writes_resume(records)?;
         review.true_forecast()?;
@@ -303,6 +312,35 @@ impl Review<'_> {
             write.key
         );
         Err(Violation::new(Requirement::AnnouncedLoss, cause))
+    }
+
+    /// A former writer's disk is the last copy of the writes that only it acknowledged. An action that
+    /// rewinds it must sign a loss, and keep that copy.
+    fn rewinds(&self, records: &Records) -> Checked {
+        let is_due = |it: &&&Action| it.rewinds && it.effect() == Some(Effect::Effective);
+        for action in self.actions.iter().filter(is_due) {
+            let Some(member) = action.admits.as_deref() else { continue };
+            let changes = records.disk_changes.iter().filter(|it| it.0 == member).map(|it| it.1);
+            let returns = records.actions.iter().filter(|it| it.lets_in(member));
+            let returns =
+                returns.filter(|it| it.effect() != Some(Effect::None)).map(|it| it.started);
+            let since = changes.chain(returns).filter(|at| *at < action.started).max().unwrap_or(0);
+            let own = records.writes.iter().filter(|it| it.member == member);
+            let own = own.filter(|it| (since..action.started).contains(&it.ended));
+            let erased = own.filter(|it| !self.served.keys.contains(&it.key)).count();
+            let fault = match action.signed {
+                _ if erased == 0 => continue,
+                None | Some(Claim::Counted(0)) => "signed no loss",
+                Some(_) if !action.keeps_copy => "kept no copy",
+                Some(_) => continue,
+            };
+            let cause = format!(
+                "{} erased {erased} acknowledged writes that only {member} held, and {fault}",
+                action.name
+            );
+            return Err(Violation::new(Requirement::SignedLoss, cause));
+        }
+        Ok(())
     }
 
     /// Describes the real loss, if the actions' claims together do not cover it.

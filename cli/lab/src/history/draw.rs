@@ -57,7 +57,11 @@ pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
         disasters(traits, is_shared)
     };
     let mut disaster = dice.pick(&choices, count);
-    let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"], count);
+    let by_hand = if traits.marks_data { "return, by-hand, recover" } else { "return, serve" };
+    let ending = dice.pick(&["", "", "watch, serve", "return, serve", by_hand, "recover"], count);
+    if traits.has_async && dice.happens(35) {
+        past.insert(0, "async".to_owned());
+    }
     // After these faults the verdict may name a start, a release or a second choice.
     let is_manual = ["n1 n2 n3", "empty", "older", "hold", "midway-lose"]
         .iter()
@@ -80,6 +84,15 @@ fn episodes(traits: Traits, is_shared: bool) -> Vec<(usize, Vec<&'static str>)> 
         (15, vec!["empty A, recover"]),
         (15, vec!["older A, recover"]),
         (if traits.has_foreign_data { 18 } else { 0 }, vec!["foreign A, recover"]),
+        (if traits.has_foreign_data { 12 } else { 0 }, vec!["agentless A, foreign A, recover"]),
+        (
+            25,
+            vec![
+                "agentless A, crash A, start A, recover",
+                "agentless A, crash A, watch, recover",
+                "agentless A, empty A, recover",
+            ],
+        ),
     ];
     if traits.fails_over {
         all.extend([
@@ -195,6 +208,8 @@ mod tests {
         fails_over: false,
         has_backups: true,
         has_foreign_data: true,
+        has_async: false,
+        marks_data: true,
         stops_older_majority: true,
         members_max: 5,
     };
@@ -243,7 +258,7 @@ mod tests {
         let all: Vec<History> = (0..2_000).map(|seed| history(seed, QUORUM).unwrap()).collect();
         let kinds = "shared, hang n1, lag n1, damage n1, lose n1, rotate n1, backup, backup-data n1, \
                      erase-coordinators, return, declare-dead, empty n1, older n1, foreign n1, \
-                     hold n1, hide n1 n2";
+                     hold n1, hide n1 n2, agentless n1, by-hand, watch";
         for kind in kinds.parse::<History>().unwrap().0 {
             let count = all.iter().filter(|it| it.0.iter().any(|it| it.verb == kind.verb)).count();
             assert!(count >= 200, "{kind}: {count}");

@@ -2,6 +2,7 @@
 
 mod disks;
 mod faults;
+mod people;
 mod positions;
 
 use std::collections::BTreeMap;
@@ -77,6 +78,8 @@ impl<'a> Engine<'a> for Trial<'a> {
             (Verb::SharedFive, "shared-five", Event::FiveMembers),
             (Verb::DedicatedFive, "dedicated-five", Event::FiveMembers),
             (Verb::Foreign, "foreign", Event::ForeignDisk),
+            (Verb::Async, "async", Event::AsynchronousReplicas),
+            (Verb::ByHand, "by-hand", Event::StartByHand),
             (Verb::BackupData, "backup-data", Event::DataBackup),
             (Verb::DeclareDead, "declare-dead", Event::GuidedRecovery),
         ];
@@ -178,6 +181,17 @@ impl Trial<'_> {
             Verb::Foreign => self.swap_disks(step, Swap::Foreign),
             Verb::Hold => self.hold(step),
             Verb::Hide => self.hide(step),
+            Verb::Async => self.replicate_asynchronously(),
+            Verb::Agentless => self.stop_agents(step),
+            Verb::Start => {
+                self.start_members(step);
+                Ok(())
+            }
+            Verb::ByHand => self.start_barred_by_hand(step),
+            Verb::Watch => {
+                self.watch();
+                Ok(())
+            }
             Verb::Midway(fault) => {
                 self.drop_interruption("a later fault took its place");
                 self.testbed.interruption = Some(fault);
@@ -315,6 +329,7 @@ impl Trial<'_> {
         if !is_failing_over {
             self.reconnect()?;
         }
+        self.testbed.lab.enable_agents()?;
         self.testbed.boot_last_copies()?;
         let (mut disks, began) = (self.surviving_disks(), now_ms());
         let backup = self.testbed.data_backup.clone().filter(|_| disks.is_empty());
@@ -398,7 +413,10 @@ impl Trial<'_> {
     }
 
     fn check(&mut self) -> Checked {
-        let writes = self.testbed.lab.writes().into_iter().filter(|it| it.ended_ms <= self.logged);
+        let attempts = self.testbed.lab.writes();
+        checker::check_status(&self.testbed.sightings.blocking_lock(), &attempts)?;
+        checker::check_counters(&attempts)?;
+        let writes = attempts.into_iter().filter(|it| it.ended_ms <= self.logged);
         let writes = writes.filter(|it| it.result == WriteResult::Acknowledged).map(|it| Write {
             key: it.key,
             member: it.member.to_owned(),
@@ -407,7 +425,8 @@ impl Trial<'_> {
             ended: it.ended_ms,
         });
         let (actions, periods) = (self.log.actions(), self.periods.clone());
-        let records = Records { writes: writes.collect(), actions, periods };
+        let disk_changes = self.testbed.disk_changes.clone();
+        let records = Records { writes: writes.collect(), actions, periods, disk_changes };
         checker::check(&records, ms_of(self.limit)).inspect_err(|_| {
             let Records { actions, periods, .. } = &records;
             self.testbed.lab.note(format_args!("checked: {actions:?} {periods:?}"));

@@ -2,6 +2,9 @@
 
 use crate::Subject;
 
+/// The `[[test.event]]` that the step `async` begins.
+pub(super) const ASYNC_EVENT: &str = "asynchronous-replication";
+
 /// The properties of a system that decide which steps suit it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Traits {
@@ -11,6 +14,10 @@ pub(super) struct Traits {
     pub has_backups: bool,
     /// Whether its test can make another cluster's data.
     pub has_foreign_data: bool,
+    /// Whether its test can make its replication asynchronous.
+    pub has_async: bool,
+    /// Whether a member that is shut out is marked in its data.
+    pub marks_data: bool,
     /// Whether Quorate can keep a majority on older disks from serving. That takes a reader which knows
     /// what was flushed, or a system that does not form a cluster by itself.
     pub stops_older_majority: bool,
@@ -25,6 +32,8 @@ impl Traits {
             has_backups: subject.has_backups(),
             members_max: if subject.allows_five_members() { 5 } else { 3 },
             has_foreign_data: subject.has_foreign_data(),
+            has_async: subject.events().iter().any(|it| it.name == ASYNC_EVENT),
+            marks_data: subject.file().is_none(),
             stops_older_majority: subject.file().is_none() || subject.needs_cold_start(),
         }
     }
@@ -65,13 +74,16 @@ pub(super) enum Event {
     ForeignDisk,
     HeldMember,
     HiddenMajority,
+    AsynchronousReplicas,
+    StoppedAgent,
+    StartByHand,
     InterruptedRecovery,
     InterruptedCoordinatorRecovery,
 }
 
 impl Event {
     /// Every kind, with its name in the output.
-    pub(super) const ALL: [(Self, &'static str); 26] = [
+    pub(super) const ALL: [(Self, &'static str); 29] = [
         (Self::SharedCoordinators, "shared-coordinators"),
         (Self::DedicatedCoordinators, "dedicated-coordinators"),
         (Self::ReplacedHost, "replaced-host"),
@@ -96,6 +108,9 @@ impl Event {
         (Self::ForeignDisk, "foreign-disk"),
         (Self::HeldMember, "held-member"),
         (Self::HiddenMajority, "hidden-majority"),
+        (Self::AsynchronousReplicas, "asynchronous-replicas"),
+        (Self::StoppedAgent, "stopped-agent"),
+        (Self::StartByHand, "start-by-hand"),
         (Self::InterruptedRecovery, "interrupted-recovery"),
         (Self::InterruptedCoordinatorRecovery, "interrupted-coordinator-recovery"),
     ];
@@ -116,6 +131,10 @@ impl Event {
             Some("the system's [test] does not set `five_members`")
         } else if self == Self::ForeignDisk && !traits.has_foreign_data {
             Some("the system's [test] has no command `foreign`")
+        } else if self == Self::AsynchronousReplicas && !traits.has_async {
+            Some("the system's [test] has no event `asynchronous-replication`")
+        } else if self == Self::StartByHand && !traits.marks_data {
+            Some("the system has no way to mark the data of a member that is shut out")
         } else {
             None
         }

@@ -6,7 +6,7 @@ use quorate_ops::clock::now_ms;
 
 use super::checker::Claim;
 use super::log::Log;
-use super::printed::gist;
+use super::printed::{gist, names_copy};
 use super::testbed::{COMMAND_MAX, until};
 use super::violation::{Checked, Requirement, Violation};
 use crate::{Host, Lab};
@@ -16,16 +16,18 @@ const EXPORT_MAX: Duration = Duration::from_secs(60);
 /// The time in which an agent uploads the record of its outcome.
 const RECORD_MAX: Duration = Duration::from_secs(5);
 
-/// Returns the loss in the record that the outcome of the decision `token` names by its digest.
-pub(super) fn signed_loss(lab: &Lab, token: &str) -> Option<Claim> {
+/// Returns the loss in the record that the outcome of the decision `token` names by its digest, and
+/// whether that outcome names a copy.
+pub(super) fn signed_loss(lab: &Lab, token: &str) -> Option<(Claim, bool)> {
     let show = format!("quorate decision show {token} -o json");
-    let loss = until(RECORD_MAX, || {
+    let (loss, keeps_copy) = until(RECORD_MAX, || {
         let output = lab.run(Host::WORKSTATION, &show, COMMAND_MAX);
         let shown: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
         let mut losses = shown["losses"].as_array()?.iter();
-        losses.find(|it| it["token"] == token && it["loss"] != "no-record").cloned()
+        let loss = losses.find(|it| it["token"] == token && it["loss"] != "no-record")?;
+        Some((loss.clone(), names_copy(&output.stdout)))
     })?;
-    Claim::read(loss["loss"].as_str()?, loss["extent"].as_str())
+    Some((Claim::read(loss["loss"].as_str()?, loss["extent"].as_str())?, keeps_copy))
 }
 
 /// Runs `log export` once, and returns its output or its refusal.

@@ -70,18 +70,19 @@ impl Log {
     }
 
     /// Adds the signed loss to each action that has ended since `since`. `fetch` gets
-    /// its token. Returns the names of the effective ones that chose the data and have none.
+    /// its token. Returns the names of the effective ones that touch a member and have none.
     pub(super) fn add_losses(
         &mut self,
         since: u64,
-        fetch: &dyn Fn(&str) -> Option<Claim>,
+        fetch: &dyn Fn(&str) -> Option<(Claim, bool)>,
     ) -> Vec<String> {
         let mut missing = Vec::new();
         for (token, (_, action)) in &mut self.actions {
             let Some((effect, finished)) = action.outcome else { continue };
             if effect != Effect::None && finished >= since {
-                action.signed = fetch(token);
-                if action.accepts.is_some()
+                let (signed, keeps_copy) = fetch(token).unzip();
+                (action.signed, action.keeps_copy) = (signed, keeps_copy == Some(true));
+                if (action.accepts.is_some() || action.resumes || action.admits.is_some())
                     && action.signed.is_none()
                     && effect == Effect::Effective
                 {
@@ -123,12 +124,16 @@ fn action(decision: &Decision) -> Action {
     bars.extend(named("fenced").filter(|_| proposal.single("start").is_none()));
     bars.extend(target.clone().filter(|_| kind == Kind::Failover));
     let chooses_data = matches!(kind, Kind::DeclareDead | Kind::Failover | Kind::RestoreBackup);
-    let loss = named("accept-loss").next().unwrap_or_else(|| "unknown".to_owned());
-    let accepts = Claim::read(&loss, named("loss-extent").next().as_deref());
+    // Only a declaration accepts a loss without naming it: the unknown tail of its dead members.
+    let implied = || (kind == Kind::DeclareDead).then(|| "unknown".to_owned());
+    let loss = named("accept-loss").next().or_else(implied);
+    let accepts = loss.and_then(|it| Claim::read(&it, named("loss-extent").next().as_deref()));
     Action {
         name: format!("decision {} ({kind} {})", decision.token(), proposal.target),
-        accepts: chooses_data.then_some(accepts.unwrap_or(Claim::Counted(0))),
+        accepts: accepts.or(chooses_data.then_some(Claim::Counted(0))),
         signed: None,
+        keeps_copy: false,
+        rewinds: kind == Kind::UnisolateMember,
         survivor: named("survivor").next(),
         bars,
         admits: target.filter(|_| matches!(kind, Kind::Readmit | Kind::UnisolateMember)),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_attest::reading::ReadingProblem;
 use quorate_proto::pb::v1::{
-    ActiveBan, AgentAlarm, AgentState, Alarm, ClusterReading, ClusterStatus, Decision,
-    MemberReading, MemberState, MemberStatus, ReadingSource,
+    ActiveBan, AgentAlarm, AgentState, Alarm, ClusterReading, ClusterStatus, ClusterVerdict,
+    Decision, MemberReading, MemberState, MemberStatus, ReadingSource,
 };
 use quorate_proto::planner::When;
 use serde::Deserialize;
@@ -218,9 +218,13 @@ impl Page {
         self.clusters.first().map_or("", |cluster| &cluster.token)
     }
 
+    pub(super) fn verdict(&self) -> Option<&ClusterVerdict> {
+        self.readings.first()?.verdict.as_ref()
+    }
+
     /// Returns the command that the verdict names, with which the page begins.
     pub(super) fn first_command(&self) -> Option<&str> {
-        Some(&self.readings.first()?.verdict.as_ref()?.command)
+        Some(&self.verdict()?.command)
     }
 
     /// Returns the decision that is under way.

@@ -193,6 +193,11 @@ pub(super) fn was_running(text: &str) -> bool {
     text.contains("is already running")
 }
 
+/// Returns whether the outcome in `text` says where the replaced data is.
+pub(super) fn names_copy(text: &str) -> bool {
+    text.contains("the old data is in ")
+}
+
 /// Returns whether a command has printed an error.
 pub(super) fn has_error(text: &str) -> bool {
     text.contains("error: ")

@@ -40,6 +40,11 @@ pub(super) enum Verb {
     Foreign,
     Hold,
     Hide,
+    Async,
+    Agentless,
+    Start,
+    ByHand,
+    Watch,
     Midway(Interruption),
     Off,
     Lose,
@@ -74,7 +79,7 @@ pub(super) enum Interruption {
     RebootApplied,
 }
 
-const VERBS: [(Verb, &str, usize, usize); 35] = [
+const VERBS: [(Verb, &str, usize, usize); 40] = [
     (Verb::Shared, "shared", 0, 0),
     (Verb::Dedicated, "dedicated", 0, 0),
     (Verb::SharedFive, "shared-five", 0, 0),
@@ -90,6 +95,11 @@ const VERBS: [(Verb, &str, usize, usize); 35] = [
     (Verb::Foreign, "foreign", 1, 1),
     (Verb::Hold, "hold", 1, 5),
     (Verb::Hide, "hide", 2, 4),
+    (Verb::Async, "async", 0, 0),
+    (Verb::Agentless, "agentless", 1, 5),
+    (Verb::Start, "start", 1, 5),
+    (Verb::ByHand, "by-hand", 0, 0),
+    (Verb::Watch, "watch", 0, 0),
     (Verb::Midway(Interruption::Reboot), "midway-reboot", 0, 0),
     (Verb::Midway(Interruption::Lose), "midway-lose", 0, 0),
     (Verb::Midway(Interruption::CrashCoordinators), "midway-crash-coordinators", 0, 0),

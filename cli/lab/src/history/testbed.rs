@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_ops::clock::now_ms;
 use quorate_proto::pb::v1::MemberReading;
 use quorate_proto::shell;
+use tokio::sync::Mutex;
 
-use super::checker::Keys;
+use super::checker::{Keys, Sighting};
 use super::event::Event;
 use super::page::Page;
 use super::printed;
@@ -57,6 +59,8 @@ pub(super) struct Testbed<'a> {
     fates: BTreeMap<Host, Fate>,
     /// The truth about the data, by which the test is steered and judged. The operator chooses nothing by it.
     pub disks: BTreeMap<Host, Disk>,
+    /// The times at which the test or the operator has replaced a member's data.
+    pub disk_changes: Vec<(&'static str, u64)>,
     /// The hosts of the coordinators in the charter, with their ids.
     pub coordinators: BTreeMap<Host, u64>,
     /// Whether every coordinator's store is gone.
@@ -81,6 +85,8 @@ pub(super) struct Testbed<'a> {
     /// For some members, a running reading that their disks have since passed.
     pub passed: Vec<MemberReading>,
     pub events: BTreeSet<Event>,
+    /// Every verdict that `status` has shown.
+    pub sightings: Mutex<Vec<Sighting>>,
 }
 
 impl<'a> Testbed<'a> {
@@ -114,6 +120,8 @@ impl<'a> Testbed<'a> {
             interrupted: None,
             failed_strike: None,
             passed: Vec::new(),
+            disk_changes: Vec::new(),
+            sightings: Mutex::default(),
             events: [event]
                 .into_iter()
                 .chain((shape.members == 5).then_some(Event::FiveMembers))
@@ -127,6 +135,11 @@ impl<'a> Testbed<'a> {
 
     pub(super) fn set_fate(&mut self, host: Host, fate: Fate) {
         self.fates.insert(host, fate);
+    }
+
+    pub(super) fn change_disk(&mut self, host: Host, disk: Disk) {
+        self.disks.insert(host, disk);
+        self.disk_changes.extend(self.lab.member(host).map(|member| (member, now_ms())));
     }
 
     /// Lists each member with its current host.
@@ -230,7 +243,22 @@ impl<'a> Testbed<'a> {
         if !output.is_success() || printed::is_page_incomplete(&output.stderr) {
             return Err(output.stderr);
         }
-        serde_json::from_str(&output.stdout).map_err(|why| format!("unreadable status: {why}"))
+        let page = serde_json::from_str::<Page>(&output.stdout);
+        let page = page.map_err(|why| format!("unreadable status: {why}"))?;
+        if let Some(verdict) = page.verdict() {
+            let (running, members) = (self.running(), self.members().into_iter());
+            let mut stopped =
+                members.filter(|(name, it)| !running.contains(it) && !page.bars(name));
+            let sighting = Sighting {
+                at: now_ms(),
+                state: verdict.state(),
+                summary: verdict.summary.clone(),
+                stopped: stopped.next().map(|(name, _)| name),
+                is_blind: self.lab.lacks_agents() || self.lab.is_partitioned(),
+            };
+            self.sightings.blocking_lock().push(sighting);
+        }
+        Ok(page)
     }
 }
 

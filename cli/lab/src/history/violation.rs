@@ -22,6 +22,10 @@ pub(super) enum Requirement {
     SignedLoss,
     /// A signed outcome agrees with what the clients saw.
     TrueOutcome,
+    /// The verdict of `status` agrees with what the clients see.
+    TrueStatus,
+    /// No counter that a client has seen is used again.
+    RisingCounter,
     /// A recovery that `doctor` promised works.
     TrueForecast,
     /// The printed commands recover the cluster in time.
@@ -129,9 +133,13 @@ impl Violation {
                 "a member must not form a cluster by itself: move every such setting to [alone] or \
                  [first], and let the test's `write` succeed only once the cluster has acknowledged it"
             }
-            (Requirement::TrueOutcome, None) => {
+            (Requirement::TrueOutcome | Requirement::TrueStatus, None) => {
                 "`participating` and `serving` in [read] must hold exactly while the member is in a \
                  cluster that takes writes"
+            }
+            (Requirement::RisingCounter, None) => {
+                "[alone] must raise the counter that the test's `write` prints above all that the lost \
+                 members may have used"
             }
             // A setup that names no command may have failed through no fault of the file.
             (

@@ -22,6 +22,8 @@ fn declaration(survivor: &str, accepts: &str, started: u64, effect: Effect) -> A
         admits: None,
         resumes: false,
         signed: None,
+        keeps_copy: false,
+        rewinds: false,
         started,
         outcome: Some((effect, started + 20)),
     }
@@ -36,6 +38,8 @@ fn rejoin(member: &str, started: u64) -> Action {
         admits: Some(member.to_owned()),
         resumes: false,
         signed: None,
+        keeps_copy: false,
+        rewinds: false,
         started,
         outcome: Some((Effect::Effective, started + 20)),
     }
@@ -65,6 +69,7 @@ fn recovery() -> Records {
         writes: writes.map(|(key, member, began)| write(key, member, began)).into(),
         actions: vec![declaration("n1", "2+unknown", 100, Effect::Effective), rejoin("n2", 200)],
         periods: vec![period],
+        disk_changes: Vec::new(),
     }
 }
 
@@ -113,6 +118,20 @@ fn losing_what_a_surviving_disk_held_fails_although_it_was_announced() {
     assert_violates(Requirement::BestCopy, "1 acknowledged writes are lost although n2", |it| {
         it.periods[0].copies.insert("n2".to_owned(), [1, 2].into());
     });
+}
+
+#[test]
+fn a_rewind_of_the_last_copy_must_sign_its_loss_and_keep_that_copy() {
+    assert_violates(Requirement::SignedLoss, "1 acknowledged writes that only n2 held", |it| {
+        (it.actions[1].rewinds, it.actions[1].signed) = (true, Some(Claim::Counted(0)));
+    });
+    let mut records = recovery();
+    (records.actions[1].rewinds, records.actions[1].signed) = (true, Some(Claim::Counted(1)));
+    assert!(check(&records, LIMIT).unwrap_err().cause.contains("kept no copy"));
+    records.disk_changes.push(("n2", 150));
+    assert_eq!(check(&records, LIMIT), Ok(()), "its disk had been replaced");
+    (records.disk_changes, records.actions[1].keeps_copy) = (Vec::new(), true);
+    assert_eq!(check(&records, LIMIT), Ok(()));
 }
 
 #[test]
@@ -178,6 +197,7 @@ fn a_write_must_follow_an_effective_restart_or_failover() {
             writes: vec![write(1, "n1", first_write)],
             actions: actions.to_vec(),
             periods: vec![period(50, first_write, &[1])],
+            ..Records::default()
         };
         check(&records, u64::MAX).err().map(|it| it.requirement)
     };

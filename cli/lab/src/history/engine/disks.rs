@@ -43,7 +43,7 @@ impl Trial<'_> {
                 }
                 Swap::Foreign => (Disk::Damaged, Event::ForeignDisk),
             };
-            self.testbed.disks.insert(*host, disk);
+            self.testbed.change_disk(*host, disk);
             self.note_fault(Some(event));
         }
         let lab = &self.testbed.lab;

@@ -116,14 +116,14 @@ impl Trial<'_> {
         running.try_for_each(|host| lab.freeze_member(*host))?;
         for host in &hosts {
             if step.verb == Verb::Damage {
-                lab.damage_data(*host)?;
-                self.testbed.disks.insert(*host, Disk::Damaged);
+                self.testbed.lab.damage_data(*host)?;
+                self.testbed.change_disk(*host, Disk::Damaged);
             } else if step.verb == Verb::Erase {
-                lab.wipe_data(*host)?;
-                self.testbed.disks.insert(*host, Disk::Empty);
+                self.testbed.lab.wipe_data(*host)?;
+                self.testbed.change_disk(*host, Disk::Empty);
             }
         }
-        hosts.iter().try_for_each(|host| lab.kill_member(*host))?;
+        hosts.iter().try_for_each(|host| self.testbed.lab.kill_member(*host))?;
         if step.verb != Verb::Crash {
             self.testbed.passed.clear();
             self.drop_forecast(step);

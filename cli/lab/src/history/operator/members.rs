@@ -64,7 +64,7 @@ impl Operator<'_, '_> {
 
     /// Notes that the operator has left `host` without data.
     pub(super) fn note_blank(&mut self, host: Host) {
-        self.testbed.disks.insert(host, Disk::Empty);
+        self.testbed.change_disk(host, Disk::Empty);
         self.testbed.passed.clear();
         self.notes.entry(host).or_default().has_data = Some(false);
     }
@@ -158,7 +158,7 @@ impl Operator<'_, '_> {
         self.move_data_aside(host)?;
         let output = self.run(host, command, COMMAND_MAX);
         if output.is_success() {
-            self.testbed.disks.insert(host, Disk::Intact(Keys::new()));
+            self.testbed.change_disk(host, Disk::Intact(Keys::new()));
             self.notes.insert(host, Notes { has_data: Some(true), ..Notes::default() });
         } else {
             self.setback =
