@@ -6,7 +6,7 @@ use quorate_attest::preflight::{
     ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_CHECK, EXTENT_PARAM, Extent, Loss,
 };
 use quorate_attest::proposal::{Param, Proposal};
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::start::START_PARAM;
 
 use crate::pb::v1 as pb;
@@ -17,13 +17,6 @@ pub const UNIT_CHECK: &str = "unit";
 pub const LOSS_LABEL: &str = "data loss";
 /// The most members of one set that the sentence names.
 const NAMED_MAX: usize = 8;
-
-/// Returns whether a decision of `kind` may discard acknowledged data.
-#[must_use]
-pub fn discards_data(kind: Kind) -> bool {
-    matches!(kind, Kind::Failover | Kind::RepairData)
-        || kind.class() == Class::Irreversible && !matches!(kind, Kind::Readmit | Kind::RevokeKey)
-}
 
 /// The members and the data that a proposal gives up.
 #[derive(Debug, Clone)]
@@ -43,7 +36,7 @@ pub struct Cost {
 }
 
 impl Cost {
-    /// Describes `proposal` by the preflights or dry runs so far; `None` if it discards no data.
+    /// Describes `proposal` by the preflights or dry runs so far; `None` if it gives nothing up.
     #[must_use]
     pub fn of(proposal: &Proposal, preflights: &[pb::Preflight], now_ms: u64) -> Option<Self> {
         let text = (proposal.kind, proposal.target.as_str(), proposal.param.clone());
@@ -76,13 +69,17 @@ impl Cost {
         // A preflight may state no extent, and another executor's does not bound its loss.
         let open = preflights.iter().filter(|it| loss(it).is_some_and(|loss| loss.has_unknown));
         let extent = open.map(|it| extent_of(it).unwrap_or(Extent::Unbounded)).reduce(Extent::or);
-        // A rejoin has a cost only if its agent has found data that the cluster lacks.
-        (discards_data(kind) || kind == Kind::Readmit && worst.is_some()).then(|| Self {
+        let measured = preflights.iter().filter_map(loss).reduce(Loss::or);
+        let is_stated = params.iter().any(|it| it.key.as_str() == ACCEPT_LOSS_PARAM);
+        let has_cost = kind.touch().changes_data()
+            || measured.is_some_and(|loss| loss != Loss::NONE)
+            || is_stated && AcceptedLoss::among(&params) != AcceptedLoss::UpTo(Loss::NONE);
+        has_cost.then(|| Self {
             kind,
             target: target.strip_prefix("member:").unwrap_or(target).to_owned(),
             params,
             is_open: true,
-            measured: preflights.iter().filter_map(loss).reduce(Loss::or),
+            measured,
             extent,
             silent: executors.saturating_sub(preflights.len()),
             unit: preflights.iter().find_map(unit_of).map(str::to_owned),
@@ -147,7 +144,7 @@ impl Cost {
     }
 
     fn promotes(&self) -> bool {
-        matches!(self.kind, Kind::Failover | Kind::ActivateRegion)
+        self.kind.touch() == Touch::Promote
     }
 
     /// Names the data that is kept, unless it is the survivor's own.
@@ -168,7 +165,9 @@ impl Cost {
         if self.promotes() {
             let lost = self.param("lost").unwrap_or(&self.target);
             fenced.extend(lost.split(',').map(str::to_owned));
-        } else if self.param("survivor").is_none() {
+        } else if self.param("survivor").is_none()
+            && matches!(self.kind.touch(), Touch::Replace | Touch::Rejoin)
+        {
             replaced.push(self.target.clone());
         }
         // After a first or cold start, the fenced members join again with their data.
@@ -180,7 +179,7 @@ impl Cost {
         let Some(loss) = self.measured else {
             return if self.is_open { "not measured yet" } else { "" }.to_owned();
         };
-        if self.kind == Kind::Readmit {
+        if self.kind.touch() == Touch::Rejoin && loss != Loss::NONE {
             let member = &self.target;
             return if self.extent == Some(Extent::Unrelated) {
                 format!(
@@ -199,8 +198,7 @@ impl Cost {
 
     fn accepted(&self) -> String {
         if self.param(ACCEPT_LOSS_PARAM).is_none() {
-            return "not stated, which a charter of version 2 or later takes as no known loss"
-                .to_owned();
+            return "not stated, so no known loss".to_owned();
         }
         let accepted = AcceptedLoss::among(&self.params);
         let extent = Extent::accepted(&self.params);
@@ -426,6 +424,19 @@ mod tests {
         }
         for kind in ["restart", "readmit", "a-kind-of-tomorrow"] {
             assert!(Cost::of_message(&proposal(kind, "member:n2", &[]), NOW_MS).is_none());
+        }
+    }
+
+    #[test]
+    fn any_kind_has_a_cost_once_a_loss_is_measured_or_accepted() {
+        for kind in ["restart", "unisolate-member", "isolate-member"] {
+            let mut text = proposal(kind, "member:n2", &[]);
+            text.preflights = measured("0", "0").preflights;
+            assert!(Cost::of_message(&text, NOW_MS).is_none());
+            text.preflights = measured("0", "31").preflights;
+            assert!(sentence(&text).starts_with("data loss 31: DATA WOULD BE LOST"));
+            let accepting = proposal(kind, "member:n2", &["accept-loss 31"]);
+            assert_eq!(sentence(&accepting), "data loss not measured yet; accepted loss up to 31");
         }
     }
 

@@ -47,7 +47,7 @@ pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
 pub(crate) use self::reader::LIMIT;
 pub use self::reader::MemberReader;
-pub use self::reader::{DiskError, DiskOpener};
+pub use self::reader::{DiskError, DiskOpener, Unsaved};
 use self::role::Roles;
 pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};

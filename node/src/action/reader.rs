@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::id::MemberId;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
@@ -54,6 +55,24 @@ impl From<DiskError> for String {
 
 fn detail(text: Option<&str>) -> String {
     text.map(|text| format!(": {text}")).unwrap_or_default()
+}
+
+/// A member that would come back with less than it has acknowledged.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Unsaved {
+    /// The data with which it would come back. Its followers copy a writer's, a follower fetches the
+    /// rest again, and a member without a role goes on without it.
+    pub kept: Reading,
+    /// Whether it still runs.
+    pub is_running: bool,
+    /// The data that it holds, if the reader knows that better than the agent's last reading.
+    pub held: Option<Reading>,
+    /// Readings of the other members, taken just now. Their agents' may lack the last writes.
+    pub others: BTreeMap<MemberId, Reading>,
+    /// The reason, as a clause.
+    pub cause: String,
+    /// The step that keeps the data, as an imperative clause.
+    pub cure: String,
 }
 
 /// A reader of a stopped member that may change its files, as a crash recovery does.
@@ -172,6 +191,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// saves only from time to time.
     async fn has_unsaved_data(&self, _deadline: Duration) -> bool {
         false
+    }
+
+    /// Reads what the member would come back with, if that may be less than it has acknowledged. `stops`
+    /// says that a process which still runs would be stopped first. It changes nothing.
+    async fn read_unsaved(&self, _stops: bool, _deadline: Duration) -> Option<Unsaved> {
+        None
     }
 
     /// Returns the time between two readings of the running member, if a second is too short.

@@ -27,7 +27,6 @@ use crate::host::launch::Launch;
 use crate::member::programs::file_problem;
 use crate::member::service::{MANAGERS, Manager, Service};
 use crate::member::site::Site;
-use crate::reading::Discard;
 use crate::systems;
 
 const CATCH_UP: &str = "let it catch up; `quorate status` shows its lag and its problem";
@@ -235,7 +234,6 @@ impl Rehearsal<'_> {
         let declaration = systems::declaration(self.system.as_str());
         let preferred = declaration.and_then(|it| it.preferred_method.as_deref());
         let methods = preferred.map(Some).into_iter().chain([declaration.map(|it| &*it.method)]);
-        let dead: Vec<_> = others.iter().copied().cloned().collect();
         let mut last = (Vec::new(), None);
         for method in methods {
             let mut params = common.clone();
@@ -244,10 +242,9 @@ impl Rehearsal<'_> {
                 params
                     .extend([&*seat, "host rehearsal", "directory /rehearsal"].map(str::to_owned));
             }
-            let (discard, target) =
-                (Discard::Declaration(dead.clone()), format!("cluster:{cluster}"));
+            let target = format!("cluster:{cluster}");
             let (measured, loss) =
-                self.preflight_with_loss(&discard, (Kind::DeclareDead, &target, &params)).await;
+                self.preflight_with_loss((Kind::DeclareDead, &target, &params)).await;
             let mut found = checks("declare-dead", &measured, HostCheckResult::Failed);
             found.extend((loss > 0).then(|| {
                 let fact = format!("as the survivor, {own} would lose {loss} that others hold");

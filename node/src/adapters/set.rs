@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::mutant;
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::remediation::{Class, Kind, Touch};
 use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
 
@@ -16,7 +16,7 @@ use super::registry::{is_capability, parameters_of};
 use crate::action::chain::Chain;
 use crate::action::role::{ClusterView, MemberControl, Starts};
 use crate::action::{
-    Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused,
+    Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused, Unsaved,
 };
 use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
@@ -83,6 +83,16 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Reads what the member would come back with, if `touch` stops or starts it and may lose data.
+    pub(crate) async fn unsaved(&self, touch: Touch, deadline: Duration) -> Option<Unsaved> {
+        // An adapter's own commands may read the member in place of the system's reader.
+        let reader = self.guarded.reader.as_deref().or_else(|| self.guarded.reader())?;
+        if !touch.only_stops_or_starts() {
+            return None;
+        }
+        reader.read_unsaved(touch != Touch::Start, deadline).await
     }
 
     /// Returns the guarded system's reader that may write, unless this host is only watched.

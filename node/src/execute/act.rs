@@ -16,6 +16,7 @@ use quorate_platform::pace;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::before::at_gate;
 use super::record::record_of;
 use super::report::{Outcome, phase_after, summary};
 use super::versions::Versions;
@@ -235,6 +236,8 @@ impl Executor {
         if order.orders == Orders::Action && order.action.adopts_data() {
             self.adapters.agent().set_adoption(order.token().into());
         }
+        // The gate asks the same question at the start, and must know what the vote has accepted.
+        let _accepting = self.adapters.agent().accept_loss(at_gate(&order.decision().proposal));
         let executing = async {
             let mut running = match order.orders {
                 Orders::Action => adapter.execute(prepared, &under),

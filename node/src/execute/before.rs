@@ -3,8 +3,9 @@
 use quorate_attest::history::Orders;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{self, AcceptedLoss, Extent, Loss, PreflightFailure};
+use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::Reading;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::start::StartKind;
 use tokio::sync::watch;
 
@@ -12,9 +13,10 @@ use super::act::PrepareError;
 use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
-use crate::action::{Adapter, Precondition, Preflight, Prepared, measure_preflight};
+use crate::action::{Adapter, Precondition, Preflight, Prepared, Unsaved, measure_preflight};
 use crate::gate::disk::restart_condition;
-use crate::reading::{Discard, Forecast, Readings, restarts_no_writer};
+use crate::gate::loss::{KEEPS_DATA, can_start_again, read_unless_current};
+use crate::reading::{Forecast, Readings, restarts_no_writer, touch_of};
 
 impl Executor {
     /// Returns the access to the cluster's readings. Outside a running agent it lacks the own member's.
@@ -54,17 +56,18 @@ impl Executor {
         };
         let (charter, proposal) = (history.charter(), &order.decision().proposal);
         let Some(own) = charter.agent(&self.name).map(|line| &line.member) else { return Ok(()) };
-        let discard = Discard::of(charter, proposal, own);
+        let touch = touch_of(history, proposal, own);
+        prepared.preconditions.extend(can_start_again(&self.adapters, touch));
         let start = StartKind::of(charter, proposal);
         if let Some(kind) = start {
             start::is_supported(&self.adapters, kind).map_err(PrepareError::Never)?;
         }
         let is_binding = preflight::is_required(charter, proposal);
         let has_readings = self.adapters.reader().is_some() || readings.own().is_some();
-        if !(has_readings || is_binding && discard.is_some()) || prepared.why_not().is_some() {
+        if !(has_readings || is_binding && touch.changes_data()) || prepared.why_not().is_some() {
             return Ok(());
         }
-        if discard.is_some() && measured.is_none() {
+        if (touch.changes_data() || touch == Touch::Start) && measured.is_none() {
             let Prepared { action, plan, .. } = &*prepared;
             measured =
                 Some(measure_preflight(adapter, action, plan, self.deadlines.measure).await?);
@@ -72,36 +75,44 @@ impl Executor {
         let disk = Box::pin(self.read_before_restart(proposal.kind)).await;
         let known_data = Box::pin(restart_condition(&self.adapters, &order.action)).await;
         prepared.preconditions.extend(known_data);
+        let unsaved = self.adapters.unsaved(touch, self.deadlines.measure).await;
+        let needs_all = touch.changes_data() || proposal.kind == Kind::UnisolateMember;
         let mut all = match readings.fetch(history).await {
             Ok(all) => all,
-            Err(_) if discard.is_none() && proposal.kind != Kind::UnisolateMember => return Ok(()),
-            Err(why) => {
+            Err(why) if needs_all => {
                 return Err(PrepareError::Waits(format!("cannot read the other members: {why}")));
             }
+            Err(_) if unsaved.is_some() => readings.own_only(history),
+            Err(_) => return Ok(()),
         };
+        let measured = measured.unwrap_or_default();
+        if touch == Touch::Start {
+            // An adapter that cannot tell what the start overwrites says so in its preflight.
+            prepared
+                .preconditions
+                .extend(Precondition::first_unmet(&measured.preconditions).cloned());
+        }
+        if touch == Touch::Start && measured.replaces_data {
+            read_unless_current(&self.adapters, (&mut all, own), self.deadlines.measure).await;
+        }
         let before = start.map(|kind| (kind, all.clone()));
-        let forecast = discard.as_ref().zip(measured).map(|(discard, measured)| {
-            Forecast::of((discard, &order.action, own), &measured, (&mut all, &readings, history))
-        });
-        if let Some((forecast, discard)) = forecast.as_ref().zip(discard.as_ref()) {
+        let known = (&mut all, &readings, history);
+        let forecast =
+            Forecast::of((touch, &order.action, own), (&measured, unsaved.as_ref()), known);
+        if let Some(forecast) = &forecast {
             // A binding preflight has judged what is unknown; a host may have been powered off since.
+            let is_judged = is_binding && !touch.only_stops_or_starts() || forecast.is_provisional;
             let loss =
-                Loss { has_unknown: forecast.loss.has_unknown && !is_binding, ..forecast.loss };
-            let accepted = AcceptedLoss::of(proposal);
+                Loss { has_unknown: forecast.loss.has_unknown && !is_judged, ..forecast.loss };
+            // Under any rules, a stop or a start accepts only what its text names.
+            let accepted = if touch.only_stops_or_starts() {
+                AcceptedLoss::of(proposal)
+            } else {
+                charter.accepted_loss(proposal)
+            };
             if !accepted.covers(loss) && !mutant::is("loss-unchecked-at-start") {
-                let other = match discard {
-                    _ if proposal.single("backup").is_some() => "a newer backup",
-                    Discard::Declaration(_) => "another survivor",
-                    Discard::Promotion => {
-                        "a standby that has caught up; an unisolate-member brings a stopped primary back"
-                    }
-                    Discard::Replacement => "a resync from the member that holds the data",
-                };
-                let loss = forecast.loss;
-                return Err(PrepareError::Never(format!(
-                    "{}; propose it again with --accept-loss {loss}, or with {other}",
-                    PreflightFailure::Loss { loss, accepted }
-                )));
+                let why = refusal(proposal, (forecast, unsaved.as_ref()), accepted);
+                return Err(PrepareError::Never(why));
             }
             prepared.preconditions.extend(forecast.one_writer.clone());
             if let Some((kind, before)) = &before {
@@ -118,8 +129,6 @@ impl Executor {
         };
         prepared.preconditions.extend(one_writer);
         let ended = ended_by(charter, proposal, &order.action);
-        let forecast =
-            forecast.or_else(|| Forecast::of_rejoin((proposal, own), (&all, &readings, history)));
         // A binding preflight has judged the moment, but a disk may have been exchanged since.
         let extent = forecast.as_ref().and_then(|it| it.extent);
         let unjudged = extent.filter(|it| *it == Extent::Unrelated || !is_binding);
@@ -130,4 +139,40 @@ impl Executor {
         prepared.witness = baseline.add_to(std::mem::take(&mut prepared.witness));
         Ok(())
     }
+}
+
+/// Returns the loss with which the gate lets the member start while `proposal` is executed. Data that
+/// the decision has chosen is not weighed a second time.
+pub(super) fn at_gate(proposal: &Proposal) -> AcceptedLoss {
+    match proposal.kind.touch() {
+        Touch::Rejoin | Touch::Replace => AcceptedLoss::Any,
+        Touch::Start | Touch::Restart => AcceptedLoss::of(proposal),
+        Touch::Nothing | Touch::Stop | Touch::Promote => AcceptedLoss::UpTo(Loss::NONE),
+    }
+}
+
+/// Describes a loss beyond the `accepted` one, with both ways forward.
+fn refusal(
+    proposal: &Proposal,
+    (forecast, unsaved): (&Forecast, Option<&Unsaved>),
+    accepted: AcceptedLoss,
+) -> String {
+    let loss = forecast.loss;
+    let failure = PreflightFailure::Loss { loss, accepted };
+    if let Some(unsaved @ Unsaved { cause, cure, .. }) = unsaved {
+        let accept = forecast.to_accept(unsaved);
+        return format!(
+            "{KEEPS_DATA}: {failure}: {cause}; {cure}; or propose it again with --accept-loss {accept}"
+        );
+    }
+    let other = match proposal.kind.touch() {
+        _ if proposal.single("backup").is_some() => ", or with a newer backup",
+        _ if proposal.single("survivor").is_some() => ", or with another survivor",
+        Touch::Promote => {
+            ", or with a standby that has caught up; an unisolate-member brings a stopped primary back"
+        }
+        Touch::Replace => ", or with a resync from the member that holds the data",
+        Touch::Nothing | Touch::Stop | Touch::Start | Touch::Restart | Touch::Rejoin => "",
+    };
+    format!("{failure}; propose it again with --accept-loss {loss}{other}")
 }

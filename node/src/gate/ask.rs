@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Touch;
 use quorate_proto::pb::v1::HostReport;
 
 use thiserror::Error;
@@ -16,6 +17,7 @@ use thiserror::Error;
 use super::disk::DiskReport;
 use super::hold_requests::Progress;
 use super::judge::Who;
+use super::loss::HeldBack;
 use super::wire::{ANSWER_BYTES_MAX, Answer, CONVERSATION, Question, short_path};
 use crate::host::hold::Hold;
 
@@ -76,6 +78,13 @@ pub(super) fn ask_disk(data_dir: &Path) -> io::Result<Option<DiskReport>> {
 /// Asks the agent to run the reader that may write. The next [`ask_disk`] shows whether it has.
 pub(super) fn ask_to_open_disk(data_dir: &Path) {
     drop(Agent::begin(data_dir, Question::OpenDisk));
+}
+
+/// Asks the agent whether `touch` must be held back.
+pub(super) fn ask_loss(data_dir: &Path, touch: Touch) -> Result<Option<HeldBack>, AskFailed> {
+    let answer = accepted(data_dir, Question::Loss { touch: touch.to_string() })?;
+    let Answer::Loss { refusal } = answer else { return Err(unasked()) };
+    Ok(refusal.map(|it| *it))
 }
 
 /// Returns the process id of the running agent of `data_dir`.

@@ -13,6 +13,7 @@ use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::offline_start::StartRequest;
+use quorate_attest::remediation::Touch;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
@@ -21,6 +22,7 @@ use quorate_proto::boot_wait::WaitStatus;
 use super::ask::Agent;
 use super::disk::DiskGuard;
 use super::judge::{Who, judge_alone, judge_start};
+use super::loss::{self, HeldBack};
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
@@ -86,7 +88,7 @@ pub struct Gate {
     clock: Clock,
     offline: Offline,
     other_hosts: Option<TlsPeers>,
-    is_fenceable: bool,
+    config: Box<Config>,
     disk: Box<DiskGuard>,
 }
 
@@ -104,7 +106,7 @@ impl Gate {
             clock,
             offline: Offline::of(config),
             other_hosts: TlsPeers::of(config),
-            is_fenceable: config.is_fenceable(),
+            config: Box::new(config.clone()),
             disk: Box::new(DiskGuard::new(config)),
         }
     }
@@ -182,6 +184,23 @@ impl Gate {
     #[must_use]
     pub fn stands_aside(&self, config: &Config) -> bool {
         arming::read(&config.file) == HostMode::Watching && !self.is_barred()
+    }
+
+    /// Asks what stopping, starting or restarting the member would lose. This call blocks.
+    ///
+    /// # Errors
+    /// It would lose acknowledged data that no vote has given up, or the member could not start again.
+    pub fn check_loss(&self, touch: Touch) -> Result<(), HeldBack> {
+        loss::check(&self.config, touch, || self.newest_charter(), self.clock.now())
+    }
+
+    /// Asks that about a start, which a watched host's gate does not do by itself.
+    ///
+    /// # Errors
+    /// [`Refusal::Loss`].
+    pub fn check_start_loss(&self) -> Result<(), Refusal> {
+        let refused = |why| Refusal::Loss { member: self.who.member.clone(), why: Box::new(why) };
+        self.check_loss(Touch::Start).map_err(refused)
     }
 
     /// Returns the newest charter that this host has verified.
@@ -282,6 +301,7 @@ impl Gate {
                 _,
                 Answer::Held { .. }
                 | Answer::Hold { .. }
+                | Answer::Loss { .. }
                 | Answer::Hosts { .. }
                 | Answer::Disk { .. }
                 | Answer::Taken
@@ -315,6 +335,9 @@ impl Gate {
                 .extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Refusal::Data)?);
         }
         let readmission = self.readmission(&view);
+        if start == Start::Ordinary {
+            self.check_start_loss()?;
+        }
         match place.mark(readmission) {
             Ok(()) => {}
             // Unmarked, the re-admitted directory would be taken for the old one at the next start.
@@ -347,7 +370,8 @@ impl Gate {
     ) -> Result<(View, Option<Refusal>, Option<LiftableRefusal>), Refusal> {
         // A failover does not wait for cached heads to expire, so a member that can be fenced starts
         // only on what its running agent has heard.
-        let is_current = has_agent || !self.is_fenceable || mutant::is("fenced-gate-trusts-cache");
+        let is_current =
+            has_agent || !self.config.is_fenceable() || mutant::is("fenced-gate-trusts-cache");
         let (known, judged) = match self.known(now) {
             Ok(mut known) => {
                 known.is_heard &= is_current;
@@ -560,6 +584,7 @@ impl Gate {
                 | Answer::Reserved { .. }
                 | Answer::Held { .. }
                 | Answer::Hold { .. }
+                | Answer::Loss { .. }
                 | Answer::Hosts { .. }
                 | Answer::Disk { .. }
                 | Answer::Alone { .. },

@@ -27,6 +27,7 @@ use super::arming::{check_limits, participation};
 use super::disk::{open_for_gate, read_for_gate, read_stopped};
 use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
+use super::loss::ask_in_agent;
 use super::state::GateState;
 use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path, socket_path};
 use crate::action::Permits;
@@ -359,6 +360,13 @@ async fn talk(
                 return Ok(Some((slow, write)));
             }
             Ok(Question::Participates) => participation(&place.adapters, &context.who.member),
+            Ok(Question::Loss { touch }) => {
+                let touch = touch.parse().map_err(io::Error::other)?;
+                match Box::pin(ask_in_agent(&place.adapters, touch)).await {
+                    Ok(refusal) => Answer::Loss { refusal: refusal.map(Box::new) },
+                    Err(why) => Answer::Failed { why: why.to_owned() },
+                }
+            }
             Ok(Question::Hold { .. }) if !place.adapters.agent().is_armed() => {
                 Answer::Failed { why: NOT_ARMED.to_owned() }
             }

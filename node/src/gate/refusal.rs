@@ -9,6 +9,7 @@ use quorate_attest::number::{DecisionNumber, FencingToken};
 use thiserror::Error;
 
 use super::disk::WrongData;
+use super::loss::HeldBack;
 use super::state::NotKnown;
 use crate::host::hold::Hold;
 use crate::log::trust::DecisionStatus;
@@ -120,6 +121,9 @@ pub enum Refusal {
         /// The agent's words.
         why: String,
     },
+    /// Its start would lose acknowledged data. No permit lifts this (*last-copy*).
+    #[error("{member} may not start: {}", why.fact)]
+    Loss { member: MemberId, why: Box<HeldBack> },
     /// The member's readmission can still be cancelled.
     #[error("decision {token} readmits {member}, but its agent has not claimed that decision yet")]
     Unclaimed {

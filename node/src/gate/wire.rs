@@ -13,6 +13,8 @@
 //! agent  {"answer":"disk","report":{…}}
 //! gate   {"ask":"open-disk"}                                   run the reader that may write
 //! agent  {"answer":"ordinary"}
+//! gate   {"ask":"loss","touch":"start"}                        also `stop` and `restart`
+//! agent  {"answer":"loss","refusal":null}
 //! person {"ask":"hold","reason":"…"}  {"ask":"release"}  {"ask":"standing"}
 //! agent  {"answer":"hold","progress":"signed","hold":"…"}
 //! gate   {"ask":"hosts","report":{…},"permit":null}            an operator adds a signed permit
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize};
 
 use super::disk::DiskReport;
 use super::hold_requests::Progress;
+use super::loss::HeldBack;
 
 pub(super) const QUESTION_BYTES_MAX: u64 = 32 << 10;
 /// The longest answer: a certificate with its leaf, escaped, and some words.
@@ -57,6 +60,8 @@ pub(super) enum Question {
     Limits,
     /// Does the member participate?
     Participates,
+    /// Would a start, a stop or a restart lose data?
+    Loss { touch: String },
     /// Keep the member stopped.
     Hold { reason: String },
     /// Exchange confirmations of shared hosts.
@@ -101,6 +106,8 @@ pub(super) enum Answer {
     },
     /// The disk as it is now.
     Disk { report: DiskReport },
+    /// The reason to hold a start or a stop back, if there is one.
+    Loss { refusal: Option<Box<HeldBack>> },
     /// The agent's confirmations.
     Hosts { report: Box<HostReport> },
     /// The gate now has the permission, which is never given again.

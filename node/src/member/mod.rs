@@ -5,6 +5,7 @@ pub(crate) mod bolt;
 pub(crate) mod command;
 pub(crate) mod copies;
 pub(crate) mod crc;
+pub(crate) mod footprint;
 pub(crate) mod forensic;
 pub(crate) mod programs;
 pub(crate) mod service;

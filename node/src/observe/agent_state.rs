@@ -10,6 +10,7 @@ use quorate_attest::charter::{Charter, MemberAddress};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::key::KeyId;
 use quorate_attest::mutant;
+use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::reading::data::Era;
@@ -40,9 +41,20 @@ pub(crate) struct AgentState {
     disk_opened: Arc<AtomicBool>,
     /// The newest restart of this process that adopts the member's data.
     adoption: Arc<watch::Sender<Era>>,
+    /// The loss with which the member may start, while this process executes a decision.
+    accepted_loss: Arc<watch::Sender<Option<AcceptedLoss>>>,
     /// The result of each member's newest probe.
     probed: Arc<watch::Sender<BTreeMap<MemberId, Reading>>>,
     confirmations: Confirmations,
+}
+
+/// Ends an accepted loss when it is dropped.
+pub(crate) struct Accepting(Arc<watch::Sender<Option<AcceptedLoss>>>);
+
+impl Drop for Accepting {
+    fn drop(&mut self) {
+        self.0.send_replace(None);
+    }
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -172,6 +184,16 @@ impl AgentState {
 
     pub(crate) fn set_adoption(&self, era: Era) {
         self.adoption.send_replace(era);
+    }
+
+    /// Lets the gate start the member with up to this loss, until the result is dropped.
+    pub(crate) fn accept_loss(&self, accepted: AcceptedLoss) -> Accepting {
+        self.accepted_loss.send_replace(Some(accepted));
+        Accepting(Arc::clone(&self.accepted_loss))
+    }
+
+    pub(crate) fn accepted_loss(&self) -> Option<AcceptedLoss> {
+        *self.accepted_loss.borrow()
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {

@@ -1,47 +1,33 @@
-//! The checks before any action that may discard data: its loss, and that it adds no writer.
+//! The loss of an action, from this host's own readings and measurements.
 
-use quorate_attest::charter::Charter;
+use std::collections::BTreeMap;
+
 use quorate_attest::declaration::Declaration;
 use quorate_attest::history::History;
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{ClusterId, KeyName, MemberId, Origin};
 use quorate_attest::mutant;
 use quorate_attest::preflight::{Extent, Loss};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::data::DiskClass;
-use quorate_attest::reading::declared::is_apart;
-use quorate_attest::reading::weigh::{self, Weighed};
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
-use quorate_attest::remediation::Kind;
+use quorate_attest::reading::weigh::{self, Change, Weighed};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
+use quorate_attest::remediation::{Kind, Touch};
 
+use super::Readings;
 use super::one_writer::adds_no_writer;
-use super::{Readings, discards_data};
-use crate::action::{Action, Precondition, Preflight};
+use crate::action::{Action, Precondition, Preflight, Unsaved};
 
-/// The way in which one executor's part of an action discards data.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Discard {
-    /// The cluster goes on from this executor's member, or from a backup there, without these members.
-    Declaration(Vec<MemberId>),
-    /// The cluster goes on from a standby.
-    Promotion,
-    /// This executor's member gets other data.
-    Replacement,
-}
+/// The names under which this agent's measurements stand beside the signed readings.
+pub(crate) type Names = (Origin, ClusterId, KeyName);
 
-impl Discard {
-    /// Returns that of the agent beside `own`; none if its part discards nothing.
-    pub(crate) fn of(charter: &Charter, proposal: &Proposal, own: &MemberId) -> Option<Self> {
-        if let Ok(Some(declaration)) = Declaration::of(charter, proposal) {
-            let ended = declaration.ended().cloned().collect();
-            return (declaration.survivor == *own).then_some(Self::Declaration(ended));
-        }
-        let promotes = matches!(proposal.kind, Kind::Failover | Kind::ActivateRegion);
-        discards_data(proposal.kind).then_some(if promotes {
-            Self::Promotion
-        } else {
-            Self::Replacement
-        })
-    }
+/// Returns the part that the agent beside `own` has in `proposal`.
+pub(crate) fn touch_of(history: &History, proposal: &Proposal, own: &MemberId) -> Touch {
+    let touch = proposal.kind.touch();
+    let applies = match Declaration::of(history.charter(), proposal) {
+        Ok(Some(declaration)) => declaration.survivor == *own,
+        _ if touch == Touch::Rejoin => history.rejoin_gives_up(proposal, own),
+        _ => touch.changes_data() || proposal.target_member().as_ref() == Some(own),
+    };
+    if applies { touch } else { Touch::Nothing }
 }
 
 /// The result of the generic checks before an action starts.
@@ -53,97 +39,117 @@ pub(crate) struct Forecast {
     pub(crate) extent: Option<Extent>,
     /// Whether the loss is that of an emptied or rolled-back survivor.
     pub(crate) has_fallen: bool,
+    /// Whether the data does not exist yet. A repair's is weighed before the member starts on it.
+    pub(crate) is_provisional: bool,
     /// The condition that no second writer arises, if the action could make one.
     pub(crate) one_writer: Option<Precondition>,
 }
 
 impl Forecast {
-    /// Judges the action that `measured` describes. The adapter's own readings are added to `all`.
-    pub(crate) fn of(
-        (discard, action, own): (&Discard, &Action, &MemberId),
-        measured: &Preflight,
-        (all, readings, history): (&mut ClusterReadings, &Readings, &History),
-    ) -> Self {
-        let names = (history.origin().clone(), readings.cluster.clone(), readings.name.clone());
-        let now = all.now();
-        let read_now = |all: &mut ClusterReadings, member: &MemberId, reading: &Reading| {
-            let mut note = ReadingNote::new(names.clone(), now, reading.clone());
-            (note.decided, note.joined) = (u64::MAX, all.of(member).map_or(0, |it| it.joined));
-            all.insert(member, note);
-        };
-        measured.members.iter().for_each(|(member, reading)| read_now(all, member, reading));
-        // For other actions, an adapter's default position is that of the data before them.
-        let is_kept = measured.replaces_data || matches!(discard, Discard::Declaration(_));
-        let position = measured.position.filter(|_| is_kept);
-        let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
-        let mut counted = all.clone();
-        let mut one_writer = None;
-        let Weighed { loss, extent, has_fallen } = match discard {
-            Discard::Declaration(ended) => {
-                let is_own_data = !measured.replaces_data;
-                if is_own_data && kept.position.is_some() {
-                    read_now(all, own, &kept);
-                } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
-                    kept = all.of(own).map_or(kept, |last| last.reading.clone());
-                }
-                let is_behind = history.is_left_behind(&readings.cluster, own);
-                weigh::declaration(
-                    (&action.params, ended),
-                    (own, is_own_data, is_behind),
-                    &kept,
-                    &counted,
-                )
-            }
-            Discard::Promotion => {
-                readings.drop_given_up(&mut counted);
-                weigh::promotion(&counted, &kept, measured.keeper.as_ref())
-            }
-            Discard::Replacement => {
-                readings.drop_given_up(&mut counted);
-                one_writer = adds_no_writer(&counted, own, &kept);
-                if matches!(action.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
-                    kept.role = Some(Role::Follower);
-                }
-                weigh::replacement(&counted, own, &kept, action.kind == Kind::RestoreBackup)
-            }
-        };
-        Self { kept, loss, extent, has_fallen, one_writer }
+    fn new(all: &ClusterReadings, own: &MemberId, change: Change<'_>, kept: Reading) -> Self {
+        let Weighed { loss, extent, has_fallen } = weigh::loss(all, own, change, &kept);
+        Self { kept, loss, extent, has_fallen, is_provisional: false, one_writer: None }
     }
 
-    /// Judges a rejoin that sets aside data which the cluster lacks, and which no vote has given up.
-    /// Positions do not tell how much of it was acknowledged.
-    pub(crate) fn of_rejoin(
-        (proposal, own): (&Proposal, &MemberId),
-        (all, readings, history): (&ClusterReadings, &Readings, &History),
+    /// Weighs the action that `measured` describes; `None` if it can lose nothing. The adapter's and the
+    /// reader's own readings are added to `all`.
+    pub(crate) fn of(
+        (touch, action, own): (Touch, &Action, &MemberId),
+        (measured, unsaved): (&Preflight, Option<&Unsaved>),
+        (all, readings, history): (&mut ClusterReadings, &Readings, &History),
     ) -> Option<Self> {
-        if !history.rejoin_gives_up(proposal, own) {
-            return None;
+        let names = readings.names(history);
+        if touch == Touch::Rejoin || touch == Touch::Start && measured.replaces_data {
+            let kept = measured.kept.clone().filter(|_| touch == Touch::Start).unwrap_or_default();
+            let mut rest = all.clone();
+            readings.drop_given_up(&mut rest);
+            let mut counted = all.clone();
+            counted.retain(|member| member == own || rest.of(member).is_some());
+            let forecast = Self::new(&counted, own, Change::Rejoin, kept);
+            return Some(forecast).filter(|it| it.loss != Loss::NONE);
         }
-        let mut note = all.of(own).filter(|it| it.reading.position > Some(0))?.clone();
-        let mut others = all.clone();
-        others.retain(|member| member != own);
-        let kept = others.leading().map(|(_, it)| &it.reading);
-        // Another cluster's data counts even if this member has never taken part in this one.
-        let is_apart = kept.is_some_and(|it| is_apart(&note.reading, it));
-        // The note of an emptied member still shows the data that it had.
-        let is_unrelated = all.class(own) != DiskClass::Emptied
-            && kept.is_some_and(|it| weigh::are_unrelated(&note.reading, it, &readings.cluster));
-        // A member gives nothing up by missing the rejoin of another.
-        if kept.is_none_or(|it| note.reading.is_related_to(it)) {
-            note.decided = u64::MAX;
+        if !touch.changes_data() {
+            return Self::of_unsaved((touch, own), unsaved?, (all, &names), |counted| {
+                readings.drop_given_up(counted);
+            });
         }
-        // Its own data must not pass for the cluster's.
-        note.source = Source::Memory;
+        add_readings(all, &names, &measured.members);
+        let declares = action.param("survivor").is_some();
+        // For other actions, an adapter's default position is that of the data before them.
+        let position = measured.position.filter(|_| measured.replaces_data || declares);
+        let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
         let mut counted = all.clone();
-        counted.insert(own, note);
+        if declares {
+            let is_own_data = !measured.replaces_data;
+            if is_own_data && kept.position.is_some() {
+                add_readings(all, &names, &[(own.clone(), kept.clone())].into());
+            } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
+                kept = all.of(own).map_or(kept, |last| last.reading.clone());
+            }
+            let ended = action.lines("dead").chain(action.lines("fenced"));
+            let ended = Vec::from_iter(ended.filter_map(|it| it.value.as_str().parse().ok()));
+            let is_left_behind = history.is_left_behind(&readings.cluster, own);
+            let (params, ended) = (action.params.as_slice(), ended.as_slice());
+            let change = Change::Declaration { params, ended, is_own_data, is_left_behind };
+            return Some(Self::new(&counted, own, change, kept));
+        }
         readings.drop_given_up(&mut counted);
-        let has_more = is_apart || counted.of(own).is_some() && counted.lag(own).is_none();
-        (has_more && !mutant::is("rejoin-hides-loss")).then(|| Self {
-            kept: Reading::default(),
-            loss: Loss::UNKNOWN,
-            extent: Some(if is_unrelated { Extent::Unrelated } else { Extent::Unbounded }),
-            has_fallen: false,
-            one_writer: None,
-        })
+        if touch == Touch::Promote {
+            let change = Change::Promotion { keeper: measured.keeper.as_ref() };
+            return Some(Self::new(&counted, own, change, kept));
+        }
+        let one_writer = adds_no_writer(&counted, own, &kept);
+        if matches!(action.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
+            kept.role = Some(Role::Follower);
+        }
+        let change = Change::Replacement { is_backup: action.kind == Kind::RestoreBackup };
+        let forecast = Self::new(&counted, own, change, kept);
+        let is_provisional = action.kind == Kind::RepairData && forecast.loss == Loss::UNKNOWN;
+        Some(Self { is_provisional, one_writer, ..forecast })
+    }
+
+    /// Weighs a stop or a start of `own`; `None` if it loses nothing. The reader's own readings are added
+    /// to `all`, of which `drop_given_up` keeps those that count.
+    pub(crate) fn of_unsaved(
+        (touch, own): (Touch, &MemberId),
+        unsaved: &Unsaved,
+        (all, names): (&mut ClusterReadings, &Names),
+        drop_given_up: impl FnOnce(&mut ClusterReadings),
+    ) -> Option<Self> {
+        let change = match (touch, unsaved.is_running) {
+            (Touch::Stop, true) => Change::Stop,
+            (Touch::Restart, true) => Change::Restart,
+            (Touch::Start | Touch::Restart, false) => Change::Start,
+            _ => return None,
+        };
+        add_readings(all, names, &unsaved.others);
+        let mut counted = all.clone();
+        let held = unsaved.held.iter().map(|held| (own.clone(), held.clone()));
+        add_readings(&mut counted, names, &held.collect());
+        drop_given_up(&mut counted);
+        // A disk knows the gap that begins at its position, even if no note has it yet.
+        if let Some(mut note) = counted.of(own).filter(|it| it.reading.gap.is_none()).cloned() {
+            note.reading.gap.clone_from(&unsaved.kept.gap);
+            counted.insert(own, note);
+        }
+        let kept = Reading { copies: Some(0), ..unsaved.kept.clone() };
+        Some(Self::new(&counted, own, change, kept)).filter(|it| it.loss != Loss::NONE)
+    }
+
+    /// Returns the value of `--accept-loss` that lets the stop or start of this member go on. A running
+    /// one that replicates has moved on by the time of the vote.
+    pub(crate) fn to_accept(&self, unsaved: &Unsaved) -> String {
+        let moves =
+            unsaved.is_running && matches!(self.kept.role, Some(Role::Writer | Role::Follower));
+        if moves { "any".to_owned() } else { self.loss.to_string() }
+    }
+}
+
+/// Puts readings that were taken just now in place of the agents' own.
+fn add_readings(all: &mut ClusterReadings, names: &Names, read: &BTreeMap<MemberId, Reading>) {
+    for (member, reading) in read {
+        let mut note = ReadingNote::new(names.clone(), all.now(), reading.clone());
+        (note.decided, note.joined) = (u64::MAX, all.of(member).map_or(0, |it| it.joined));
+        all.insert(member, note);
     }
 }

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
@@ -12,7 +13,6 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::{Statement as _, TextReader, TextWriter};
 use quorate_platform::file;
-use quorate_proto::cost::discards_data;
 
 use crate::host::durable;
 
@@ -97,6 +97,23 @@ impl MemberMemory {
         &self.known
     }
 
+    /// Returns the readings of the cluster of `agent`, of which only this one is known.
+    pub(crate) fn alone(
+        &self,
+        charter: &Charter,
+        agent: &KeyName,
+        now: LogTime,
+    ) -> ClusterReadings {
+        let line = charter.agent(agent);
+        let members = line.into_iter().flat_map(|line| charter.members(&line.cluster));
+        let mut all = ClusterReadings::new(members.map(|it| it.member.clone()), now);
+        if let Some((line, note)) = line.zip(self.note.clone()) {
+            all.insert(&line.member, note);
+            all.insert_data(&line.member, self.known.clone());
+        }
+        all
+    }
+
     /// Returns the history and positions of the mark.
     pub(crate) fn marked(&self) -> Option<&Reading> {
         self.known.mark.as_ref().map(|mark| &mark.data)
@@ -139,7 +156,7 @@ impl MemberMemory {
     ) {
         let known = history.cluster(cluster);
         let slot = known.and_then(|known| known.slot());
-        let on_data = slot.filter(|slot| discards_data(slot.kind) || slot.kind == Kind::Readmit);
+        let on_data = slot.filter(|it| it.kind.touch().changes_data() || it.kind == Kind::Readmit);
         // An agent that was down has seen no slot, but the log keeps declarations and readmissions.
         let member = history.charter().agent(agent).map(|line| &line.member);
         let standing = known.map(|known| &known.standing);
@@ -283,8 +300,9 @@ impl MemberMemory {
         let survived =
             state.standing.survivor.as_ref().filter(|it| it.runs && Some(&it.member) == member);
         let readmitted = member.and_then(|member| state.standing.readmitted.get(member));
-        let acting =
-            state.slot().filter(|slot| discards_data(slot.kind) && slot.executors.contains(agent));
+        let acting = state
+            .slot()
+            .filter(|slot| slot.kind.touch().changes_data() && slot.executors.contains(agent));
         // The log keeps no other effect than a declaration's. A decision that starts nothing accepts nothing.
         let runs =
             matches!(attempt, Attempt::Running(_) | Attempt::Failed { is_stopped: false, .. });

@@ -17,14 +17,13 @@ use tokio::sync::watch;
 
 pub(crate) use self::chain::{ChainSight, MemberWatch, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::finding::{DiskCheck, check_disk, gate_finding};
-pub(crate) use self::forecast::{Discard, Forecast};
+pub(crate) use self::forecast::{Forecast, Names, touch_of};
 pub(crate) use self::memory::{Attempt, Doubt, MemberMemory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
 pub(crate) use quorate_attest::reading::declared::{BEFORE, declared_loss, ended};
-pub(crate) use quorate_proto::cost::discards_data;
 
 /// An agent's access to the readings of its cluster. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -73,6 +72,15 @@ impl Readings {
         let own = history.charter().agent(&self.name).map(|line| &line.member);
         let start = history.newest_start(&self.cluster).filter(|_| !history.has_run(&self.cluster));
         self.memory.borrow().has_held_data() && start.is_none_or(|it| Some(&it.survivor) != own)
+    }
+
+    pub(crate) fn names(&self, history: &History) -> Names {
+        (history.origin().clone(), self.cluster.clone(), self.name.clone())
+    }
+
+    /// Returns only this agent's own reading and memory, for the case that no coordinator answers.
+    pub(crate) fn own_only(&self, history: &History) -> ClusterReadings {
+        self.memory.borrow().alone(history.charter(), &self.name, self.clock.now())
     }
 
     /// Fetches the readings of all members.

@@ -82,12 +82,54 @@ enum Outage {
     Ends(Kind),
 }
 
+/// The effect of a kind on a member's process and data, by which its loss is weighed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Touch {
+    /// Its executor neither starts nor stops a member, and changes no data.
+    Nothing,
+    /// The target stops.
+    Stop,
+    /// The target starts.
+    Start,
+    /// The target stops if it runs, and starts.
+    Restart,
+    /// The target gives up its data, and fetches the cluster's.
+    Rejoin,
+    /// A member goes on from data that the decision chooses.
+    Replace,
+    /// The cluster goes on from a standby.
+    Promote,
+}
+
+words!(Touch {
+    Nothing => "nothing",
+    Stop => "stop",
+    Start => "start",
+    Restart => "restart",
+    Rejoin => "rejoin",
+    Replace => "replace",
+    Promote => "promote",
+});
+
+impl Touch {
+    /// Returns whether the decision chooses the data with which a member or the cluster goes on.
+    pub const fn changes_data(self) -> bool {
+        matches!(self, Self::Replace | Self::Promote)
+    }
+
+    /// Returns whether it only stops or starts a member, which is meant to lose nothing.
+    pub const fn only_stops_or_starts(self) -> bool {
+        matches!(self, Self::Stop | Self::Start | Self::Restart)
+    }
+}
+
 /// The properties of a kind.
 pub(crate) struct Row {
     class: Class,
     voters: Voters,
     targets: Targets,
     pub(crate) executors: Executors,
+    touch: Touch,
     outage: Outage,
     pub(crate) undo: Option<Kind>,
 }
@@ -95,7 +137,7 @@ pub(crate) struct Row {
 /// Defines [`Kind`], its words and its rows from one table.
 macro_rules! kinds {
     ($($kind:ident = $number:literal, $word:literal, $class:ident, $voters:ident, $targets:ident,
-        $executors:ident, $outage:ident $(($ended:ident))?, $undo:ident $(($by:ident))?;)+) => {
+        $executors:ident, $touch:ident, $outage:ident $(($ended:ident))?, $undo:ident $(($by:ident))?;)+) => {
         /// A kind of remediation. Discriminants are stored: only append.
         #[derive(
             Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
@@ -116,6 +158,7 @@ macro_rules! kinds {
                         voters: Voters::$voters,
                         targets: Targets::$targets,
                         executors: Executors::$executors,
+                        touch: Touch::$touch,
                         outage: Outage::$outage $((Self::$ended))?,
                         undo: $undo $((Self::$by))?,
                     },)+
@@ -126,42 +169,42 @@ macro_rules! kinds {
 }
 
 kinds! {
-    // kind                word                  class         voters     target  executors   outage               undo
-    Restart = 0,           "restart",            Local,        Observers, Member, Own,        Brief,               None;
-    RestartDependency = 1, "restart-dependency", Local,        Observers, Any,    Own,        Brief,               None;
-    ResetPeers = 2,        "reset-peers",        Local,        Observers, Member, Own,        Brief,               None;
-    CleanDisk = 3,         "clean-disk",         Local,        Observers, Member, Own,        Brief,               None;
-    SetLimits = 4,         "set-limits",         Local,        Observers, Any,    Own,        Brief,               None;
-    RepairNetwork = 5,     "repair-network",     Local,        Observers, Any,    OwnOrAll,   Brief,               None;
-    Replay = 6,            "replay",             Local,        Observers, Any,    Own,        No,                  None;
-    Drill = 7,             "drill",              Local,        Observers, Any,    Own,        No,                  None;
-    IsolateMember = 8,     "isolate-member",     Cluster,      Observers, Any,    OwnOrOther, Begins,              Some(UnisolateMember);
-    UnisolateMember = 9,   "unisolate-member",   Cluster,      Observers, Member, OwnOrOther, Ends(IsolateMember), None;
-    AdvanceEpoch = 10,     "advance-epoch",      Cluster,      Observers, Any,    OwnOrAny,   No,                  None;
-    Redistribute = 11,     "redistribute",       Cluster,      Observers, Any,    OwnOrAny,   No,                  None;
-    RemoveMember = 12,     "remove-member",      Cluster,      Observers, Member, OneOther,   Begins,              None;
-    AddMember = 13,        "add-member",         Cluster,      Observers, Member, OneOther,   Ends(RemoveMember),  None;
-    TransferLeader = 14,   "transfer-leader",    Cluster,      Observers, Member, Own,        No,                  None;
-    RecoverVault = 15,     "recover-vault",      Cluster,      Observers, Member, Own,        Brief,               None;
-    BanPeer = 16,          "ban-peer",           Cluster,      Observers, Any,    AllOthers,  Begins,              Some(UnbanPeer);
-    UnbanPeer = 17,        "unban-peer",         Cluster,      Observers, Any,    AllOthers,  Ends(BanPeer),       None;
-    Throttle = 18,         "throttle",           Cluster,      Observers, Any,    OwnOrAll,   No,                  None;
-    ForceViewChange = 19,  "force-view-change",  Cluster,      Observers, Any,    Own,        No,                  None;
-    Quiesce = 20,          "quiesce",            Cluster,      Observers, Any,    OwnOrAll,   Brief,               None;
-    Failover = 21,         "failover",           Cluster,      Observers, Member, OneOther,   No,                  None;
-    RepairData = 22,       "repair-data",        Cluster,      Observers, Member, Own,        Brief,               None;
-    Halt = 23,             "halt",               Cluster,      Operators, Any,    OwnOrAll,   No,                  None;
-    Resume = 24,           "resume",             Cluster,      Operators, Any,    OwnOrAll,   No,                  None;
-    DeclareDead = 25,      "declare-dead",       Irreversible, Observers, Any,    Survivor,   No,                  Some(DeclareDead);
-    Readmit = 26,          "readmit",            Irreversible, Operators, Member, Own,        No,                  None;
-    RestoreBackup = 27,    "restore-backup",     Irreversible, Observers, Any,    Survivor,   Brief,               None;
-    WipeMember = 28,       "wipe-member",        Irreversible, Observers, Member, Own,        Brief,               None;
-    Resync = 29,           "resync",             Irreversible, Observers, Member, Own,        Brief,               None;
-    RollbackToHeight = 30, "rollback-to-height", Irreversible, Observers, Any,    Own,        Brief,               None;
-    RevokeKey = 31,        "revoke-key",         Irreversible, Operators, Any,    Own,        No,                  None;
-    ActivateRegion = 32,   "activate-region",    Irreversible, Operators, Any,    Own,        No,                  None;
-    PromoteReplay = 33,    "promote-replay",     Irreversible, Operators, Any,    Own,        No,                  None;
-    Abandon = 34,          "abandon",            Abandon,      Operators, Any,    Own,        No,                  None;
+    // kind                word                  class         voters     target  executors   touch    outage               undo
+    Restart = 0,           "restart",            Local,        Observers, Member, Own,        Restart, Brief,               None;
+    RestartDependency = 1, "restart-dependency", Local,        Observers, Any,    Own,        Nothing, Brief,               None;
+    ResetPeers = 2,        "reset-peers",        Local,        Observers, Member, Own,        Nothing, Brief,               None;
+    CleanDisk = 3,         "clean-disk",         Local,        Observers, Member, Own,        Nothing, Brief,               None;
+    SetLimits = 4,         "set-limits",         Local,        Observers, Any,    Own,        Nothing, Brief,               None;
+    RepairNetwork = 5,     "repair-network",     Local,        Observers, Any,    OwnOrAll,   Nothing, Brief,               None;
+    Replay = 6,            "replay",             Local,        Observers, Any,    Own,        Nothing, No,                  None;
+    Drill = 7,             "drill",              Local,        Observers, Any,    Own,        Nothing, No,                  None;
+    IsolateMember = 8,     "isolate-member",     Cluster,      Observers, Any,    OwnOrOther, Stop,    Begins,              Some(UnisolateMember);
+    UnisolateMember = 9,   "unisolate-member",   Cluster,      Observers, Member, OwnOrOther, Start,   Ends(IsolateMember), None;
+    AdvanceEpoch = 10,     "advance-epoch",      Cluster,      Observers, Any,    OwnOrAny,   Nothing, No,                  None;
+    Redistribute = 11,     "redistribute",       Cluster,      Observers, Any,    OwnOrAny,   Nothing, No,                  None;
+    RemoveMember = 12,     "remove-member",      Cluster,      Observers, Member, OneOther,   Nothing, Begins,              None;
+    AddMember = 13,        "add-member",         Cluster,      Observers, Member, OneOther,   Nothing, Ends(RemoveMember),  None;
+    TransferLeader = 14,   "transfer-leader",    Cluster,      Observers, Member, Own,        Nothing, No,                  None;
+    RecoverVault = 15,     "recover-vault",      Cluster,      Observers, Member, Own,        Nothing, Brief,               None;
+    BanPeer = 16,          "ban-peer",           Cluster,      Observers, Any,    AllOthers,  Nothing, Begins,              Some(UnbanPeer);
+    UnbanPeer = 17,        "unban-peer",         Cluster,      Observers, Any,    AllOthers,  Nothing, Ends(BanPeer),       None;
+    Throttle = 18,         "throttle",           Cluster,      Observers, Any,    OwnOrAll,   Nothing, No,                  None;
+    ForceViewChange = 19,  "force-view-change",  Cluster,      Observers, Any,    Own,        Restart, No,                  None;
+    Quiesce = 20,          "quiesce",            Cluster,      Observers, Any,    OwnOrAll,   Nothing, Brief,               None;
+    Failover = 21,         "failover",           Cluster,      Observers, Member, OneOther,   Promote, No,                  None;
+    RepairData = 22,       "repair-data",        Cluster,      Observers, Member, Own,        Replace, Brief,               None;
+    Halt = 23,             "halt",               Cluster,      Operators, Any,    OwnOrAll,   Nothing, No,                  None;
+    Resume = 24,           "resume",             Cluster,      Operators, Any,    OwnOrAll,   Nothing, No,                  None;
+    DeclareDead = 25,      "declare-dead",       Irreversible, Observers, Any,    Survivor,   Replace, No,                  Some(DeclareDead);
+    Readmit = 26,          "readmit",            Irreversible, Operators, Member, Own,        Rejoin,  No,                  None;
+    RestoreBackup = 27,    "restore-backup",     Irreversible, Observers, Any,    Survivor,   Replace, Brief,               None;
+    WipeMember = 28,       "wipe-member",        Irreversible, Observers, Member, Own,        Replace, Brief,               None;
+    Resync = 29,           "resync",             Irreversible, Observers, Member, Own,        Replace, Brief,               None;
+    RollbackToHeight = 30, "rollback-to-height", Irreversible, Observers, Any,    Own,        Replace, Brief,               None;
+    RevokeKey = 31,        "revoke-key",         Irreversible, Operators, Any,    Own,        Nothing, No,                  None;
+    ActivateRegion = 32,   "activate-region",    Irreversible, Operators, Any,    Own,        Promote, No,                  None;
+    PromoteReplay = 33,    "promote-replay",     Irreversible, Operators, Any,    Own,        Replace, No,                  None;
+    Abandon = 34,          "abandon",            Abandon,      Operators, Any,    Own,        Nothing, No,                  None;
 }
 
 impl Kind {
@@ -179,6 +222,11 @@ impl Kind {
     /// Returns whether its target must be `member:<id>`, the form that rules depend on (*floor*).
     pub const fn acts_on_a_member(self) -> bool {
         matches!(self.row().targets, Targets::Member)
+    }
+
+    /// Returns its effect on a member's process and data.
+    pub const fn touch(self) -> Touch {
+        self.row().touch
     }
 
     /// Returns whether its target is away while the action runs, and no longer.

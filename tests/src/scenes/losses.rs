@@ -10,7 +10,8 @@ use quorate_attest::preflight::{AcceptedLoss, Check, CheckResult, Extent, FALLEN
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{KnownData, Mark};
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source, weigh};
+use quorate_attest::reading::weigh::{self, Change};
+use quorate_attest::reading::{ClusterReadings, Fork, Reading, ReadingNote, Role, Source};
 use quorate_node::execute::preflight::check_survivor;
 use quorate_ops::guide::limits::Limits;
 use quorate_ops::proposal::preflight::DryRun;
@@ -21,6 +22,8 @@ use crate::sim::genesis::cluster;
 
 /// The position at which every member was last read running, in the history `a`.
 const MARK: u64 = 120;
+
+const RESTORE: Change<'_> = Change::Replacement { is_backup: true };
 
 /// The history and the position of each member's disk. The first member is the survivor.
 type Disks = [(&'static str, u64); 3];
@@ -33,6 +36,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     [
         counts(&proposal, replicas.now),
         crashes(&proposal, replicas.now),
+        starts(&proposal, replicas.now),
         survivors(&replicas, &proposal),
         options(&proposal),
     ]
@@ -85,11 +89,11 @@ fn counts(proposal: &Proposal, served: LogTime) -> Vec<String> {
     let (older, kept, [own, ..]) =
         (read([("a", 20); 3], proposal, served), data("a", 20), members());
     let backup = data(&format!("{}1-20", weigh::BACKUP_HISTORY), 20);
-    if weigh::replacement(&older, &own, &backup, true).extent != Some(Extent::Unbounded) {
+    if weigh::loss(&older, &own, RESTORE, &backup).extent != Some(Extent::Unbounded) {
         violations.push("honest-outcome: a backup without a known fork is misjudged".to_owned());
     }
-    for found in
-        [weigh::promotion(&older, &kept, Some(&own)), weigh::replacement(&older, &own, &kept, true)]
+    for found in [Change::Promotion { keeper: Some(&own) }, RESTORE]
+        .map(|it| weigh::loss(&older, &own, it, &kept))
     {
         if (found.loss.known, found.extent) != (100, since) {
             violations.push(format!(
@@ -116,6 +120,41 @@ fn crashes(proposal: &Proposal, served: LogTime) -> Vec<String> {
         {
             violations
                 .push(format!("honest-outcome: {member} with {copies} copies gives {found:?}"));
+        }
+    }
+    violations
+}
+
+/// Weighs the start and the rewind of a former writer, whose followers are at the mark.
+fn starts(proposal: &Proposal, served: LogTime) -> Vec<String> {
+    let [writer, ..] = members();
+    let forks = Vec::from_iter("a".parse().map(|history| Fork::new(history, 100)));
+    let promoted = Reading { forks, ..data("b", 900) };
+    let mut violations = Vec::new();
+    for (change, position, copies, expected) in [
+        (Change::Start, 20, Some(0), 100),
+        (Change::Start, MARK, Some(0), 0),
+        (Change::Start, MARK - 1, None, 0),
+        (Change::Rejoin, MARK, None, 20),
+        (Change::Rejoin, MARK, Some(2), 0),
+    ] {
+        let mut all = read([("a", position), ("a", MARK), ("a", MARK)], proposal, served);
+        for member in members() {
+            let mut note = all.of(&member).expect("a note").clone();
+            (note.reading.role, note.reading.copies) = if member == writer {
+                (Some(Role::Writer), copies)
+            } else {
+                (Some(Role::Follower), None)
+            };
+            all.insert(&member, note);
+        }
+        let disk = &all.of(&writer).expect("a note").reading;
+        let kept = if change == Change::Start { disk } else { &promoted };
+        let found = weigh::loss(&all, &writer, change, kept).loss;
+        if found != (Loss { known: expected, has_unknown: false }) {
+            violations.push(format!(
+                "last-copy: {change:?} at {position} with {copies:?} copies loses {expected}, not {found}"
+            ));
         }
     }
     violations

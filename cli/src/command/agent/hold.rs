@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use quorate_attest::remediation::Touch;
 use quorate_node::config::Config;
 use quorate_node::gate::{
     Answered, AskFailed, Gate, Progress, ask_hold, ask_release, ask_standing,
@@ -89,11 +90,24 @@ impl View for HoldStatus {
 pub(super) fn hold(args: &HoldArgs, env: &Env) -> CommandResult {
     let config = load(&args.config)?;
     let reason = signing::reason("--reason", &args.reason)?;
+    check_loss(&config)?;
     let answered = ask_hold(&config.data_dir, reason.as_str());
     if answered.is_ok() {
         tell_former_hosts(&config, env);
     }
     settle(&config, answered, Progress::Signed, &args.wait, env)
+}
+
+/// Refuses a hold whose stop would discard data that no disk and no other member holds.
+fn check_loss(config: &Config) -> Result<(), Failure> {
+    let gate = Gate::of(config, Clock::system()).ok().filter(|gate| !gate.is_barred());
+    gate.map_or(Ok(()), |gate| gate.check_loss(Touch::Stop)).map_err(|why| {
+        let words = format!("{} is not stopped: {}", config.member, why.fact);
+        Failure::local(LocalReason::GateClosed, words).with("why", "loss").help(format!(
+            "{}; or give the data up by stopping the member yourself. Then repeat this command",
+            why.cure
+        ))
+    })
 }
 
 /// Says what the hosts need on which the member ran before.

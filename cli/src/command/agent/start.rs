@@ -231,5 +231,8 @@ async fn await_gate<F: Future<Output = bool>>(
         waiter.report_if_lasting(cause);
         tokio::time::sleep(if is_liftable { ROUND } else { POLL }).await;
     }
+    if gate.stands_aside(config) && !runs().await {
+        gate.check_start_loss().map_err(|refusal| gate::failure(&refusal, config))?;
+    }
     Ok(false)
 }

@@ -143,6 +143,9 @@ pub(super) fn until_decided(
                     status.to_string()
                 }
                 Err(Refusal::Data(wrong)) => waiting_for(&wrong, config),
+                Err(ref closed @ Refusal::Loss { ref why, .. }) => {
+                    format!("waiting: {closed}. Next: {}", why.next_step())
+                }
                 Err(closed) if waiter.can_pass(&closed) => {
                     let is_due = !has_request && waiter.began.elapsed() >= NORMAL_WAIT;
                     if is_due && matches!(closed, Refusal::NoFreshHead { .. }) {

@@ -9,7 +9,7 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::{Rehearsal, action};
 use crate::action::{Action, Precondition, Preflight};
-use crate::reading::{Discard, Forecast, adds_no_writer, restarts_no_writer};
+use crate::reading::{Forecast, adds_no_writer, restarts_no_writer};
 use crate::remediations::data::Backup;
 
 /// The time that a member gets to reach what the others held when the rehearsal began.
@@ -27,13 +27,12 @@ impl Rehearsal<'_> {
     /// data counts that the others held before, and that is still missing a moment later.
     pub(super) async fn preflight_with_loss(
         &self,
-        discard: &Discard,
         (kind, target, params): (Kind, &str, &[String]),
     ) -> (Result<Preflight, String>, u64) {
         let before = self.cluster().await.zip(action(kind, target, params).ok());
         let loss_of = |measured: &Result<Preflight, String>| {
             let known = before.as_ref().zip(measured.as_ref().ok());
-            known.and_then(|((all, action), it)| self.loss((discard, action), it, all.clone()))
+            known.and_then(|((all, action), it)| self.loss(action, it, all.clone()))
         };
         let mut measured = self.preflight(kind, target, params).await;
         if loss_of(&measured) > Some(0) {
@@ -44,19 +43,14 @@ impl Rehearsal<'_> {
         (measured, loss)
     }
 
-    fn loss(
-        &self,
-        (discard, action): (&Discard, &Action),
-        measured: &Preflight,
-        mut all: ClusterReadings,
-    ) -> Option<u64> {
+    fn loss(&self, action: &Action, measured: &Preflight, mut all: ClusterReadings) -> Option<u64> {
         let (agent, own) = (self.adapters.agent(), self.site.member);
         let (readings, view) = (agent.readings()?, agent.view());
         if let Some(newest) = readings.own() {
             all.insert(own, newest);
         }
         let known = (&mut all, readings, view.history()?);
-        Some(Forecast::of((discard, action, own), measured, known).loss.known)
+        Some(Forecast::of((action.kind.touch(), action, own), (measured, None), known)?.loss.known)
     }
 
     /// Warns if the member would not be restarted after a crash, because of the role on its `disk`.

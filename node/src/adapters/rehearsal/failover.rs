@@ -8,7 +8,6 @@ use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
 use super::{Rehearsal, checks};
 use crate::action::fencing::{GATE_PARAM, TO_PARAM};
 use crate::action::{Action, Adapter};
-use crate::reading::Discard;
 
 const NAME: &str = "failover";
 const NO_DEVICES: &str = "[adapter.fence] has no devices, so a lost primary is replaced only after \
@@ -53,7 +52,7 @@ impl Rehearsal<'_> {
         };
         let target = format!("member:{primary}");
         let (mut measured, loss) =
-            self.preflight_with_loss(&Discard::Promotion, (Kind::Failover, &target, &params)).await;
+            self.preflight_with_loss((Kind::Failover, &target, &params)).await;
         // A deployment may do without devices: the operators' attestation is then the fence.
         let is_attested = fences && !self.has_devices();
         if is_attested && let Ok(preflight) = &mut measured {

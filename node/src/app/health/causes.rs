@@ -5,10 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
+use quorate_attest::remediation::Touch;
 use quorate_platform::blocking;
 use tokio::sync::watch;
 
 use crate::adapters::Adapters;
+use crate::gate::loss::ask_in_agent;
 use crate::host::volume::Volume;
 use crate::host::{certificate, patience};
 use crate::observe::own_health::OwnRead;
@@ -91,7 +93,10 @@ async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<
             None => Box::pin(refused_tls(adapters, probe)).await,
             found @ Some(_) => found,
         },
-        Phase::Ended => adapters.reader()?.start_obstacle(ASK).await,
+        Phase::Ended => match adapters.reader()?.start_obstacle(ASK).await {
+            None => Box::pin(ask_in_agent(adapters, Touch::Start)).await.ok()??.trouble(),
+            found @ Some(_) => found,
+        },
     }
 }
 

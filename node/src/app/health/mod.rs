@@ -196,7 +196,9 @@ impl HealthWatch {
         let is_loop = track.follow_restarts(&signs, agent.is_executing());
         let closed_rpc = self.closed_rpc(probed, &signs);
         health.trouble = if process == ProcessState::AtGate || is_shut_out {
-            disk.or_else(causes::gate_closed)
+            let loss =
+                system.filter(|it| !is_shut_out && it.cause.as_str() == cause::WOULD_LOSE_DATA);
+            disk.or(loss).or_else(causes::gate_closed)
         } else if is_loop && health.condition == MemberCondition::Alive && !self.awaits_cold_start()
         {
             // Each new process reads its files, which looks like work.

@@ -15,7 +15,7 @@ use quorate_attest::preflight::{
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::declared::beyond;
 use quorate_attest::reading::{ClusterReadings, ReadingNote};
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_proto::cost::UNIT_CHECK;
@@ -29,9 +29,10 @@ use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
 use crate::gate::grounds::Statements;
+use crate::gate::loss::{can_start_again, read_unless_current};
 use crate::host::arming::NOT_ARMED;
 use crate::host::clock::span;
-use crate::reading::{Discard, Forecast, Readings};
+use crate::reading::{Forecast, Readings, touch_of};
 use crate::systems;
 
 const CONSENT_CHECK: &str = "consent";
@@ -78,19 +79,27 @@ impl Measurer {
         measured
             .preconditions
             .extend(self.readings.check_start((&action, member), &all, reader).await);
-        let mut weighed = Vec::new();
         let known_data = Box::pin(restart_condition(&self.adapters, &action)).await;
         measured.preconditions.extend(known_data);
-        if let Some(discard) = Discard::of(charter, proposal, member) {
-            let known = (&mut all, &self.readings, history);
-            let forecast = Forecast::of((&discard, &action, member), &measured, known);
-            weighed = loss_checks(&forecast, proposal);
-            preflight.loss = Some(forecast.loss);
+        let touch = touch_of(history, proposal, member);
+        measured.preconditions.extend(can_start_again(&self.adapters, touch));
+        let unsaved = self.adapters.unsaved(touch, self.deadline).await;
+        if touch == Touch::Start && measured.replaces_data {
+            read_unless_current(&self.adapters, (&mut all, member), self.deadline).await;
+        }
+        let known = (&mut all, &self.readings, history);
+        let forecast = Forecast::of((touch, &action, member), (&measured, unsaved.as_ref()), known);
+        let mut weighed = Vec::new();
+        if let Some(forecast) = forecast {
+            if !forecast.is_provisional {
+                weighed = loss_checks(&forecast, proposal);
+                preflight.loss = Some(forecast.loss);
+            }
             measured.preconditions.extend(forecast.one_writer);
-        } else if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
-            let forecast = Forecast::of_rejoin((proposal, member), (&all, &self.readings, history));
-            weighed.extend(forecast.iter().flat_map(|it| loss_checks(it, proposal)));
-            preflight.loss = forecast.map(|forecast| forecast.loss);
+            let way = unsaved.map(|it| format!("{}; to keep the data, {}", it.cause, it.cure));
+            measured.warnings.splice(0..0, way);
+        }
+        if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
             measured.warnings.splice(0..0, set_aside(member, &all));
         }
         preflight.position = lines(&all);

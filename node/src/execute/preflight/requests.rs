@@ -18,14 +18,14 @@ use crate::action::PREFLIGHT_MAX;
 use crate::adapters::Adapters;
 use crate::consent::Rule;
 use crate::host::held::{self, HeldFile};
-use crate::reading::{MemberMemory, Readings, discards_data};
+use crate::reading::{MemberMemory, Readings};
 
 /// The time in which a result reaches the agent's own reading.
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// Returns whether `proposal` keeps or gives up the data beside `agent`.
 fn weighs_data(proposal: &Proposal, agent: &KeyName) -> bool {
-    let replaces_data = proposal.kind == Kind::Readmit || discards_data(proposal.kind);
+    let replaces_data = proposal.kind == Kind::Readmit || proposal.kind.touch().changes_data();
     proposal.kind == Kind::DeclareDead || replaces_data && proposal.executor.contains(agent)
 }
 

@@ -7,12 +7,12 @@ use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_attest::preflight::{AcceptedLoss, Extent, Loss};
+use quorate_attest::preflight::{Extent, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{
     ClusterReadings, Reading, ReadingNote, ReadingProblem, Role, Source, weigh,
 };
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::start::StartKind;
 
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
@@ -20,7 +20,7 @@ use crate::action::{Action, Measure, MeasuredEffect};
 use crate::log::trust::{Isolation, Succession};
 use crate::member::text::list;
 use crate::probe::{self, detect::Agreement};
-use crate::reading::{Discard, Readings, declared_loss, discards_data};
+use crate::reading::{Readings, declared_loss};
 use crate::remediations::data::RUN_HISTORY;
 
 /// The time that live agents get to send a reading from after the action.
@@ -151,7 +151,7 @@ impl Judge<'_> {
         if !mutant::is("verdict-ignores-history") {
             faults.extend(self.other_data(&rest).map(|why| (Effect::Ineffective, why)));
         }
-        let accepted = AcceptedLoss::of(self.proposal);
+        let accepted = self.charter.accepted_loss(self.proposal);
         if !accepted.covers(Loss::UNKNOWN) && !mutant::is("start-on-other-data") {
             faults.extend(self.other_data_at_start(all).map(|why| (Effect::Ineffective, why)));
         }
@@ -224,7 +224,10 @@ impl Judge<'_> {
     fn other_data(&self, rest: &ClusterReadings) -> Option<String> {
         let (kind, own) = (self.proposal.kind, self.own);
         let best = Some(&self.before.best).filter(|best| best.position > Some(0))?;
+        // A vote may have accepted that it starts empty.
+        let is_weighed = kind == Kind::Restart && self.before.forecast.is_some();
         let is_emptied = matches!(kind, Kind::Restart | Kind::Readmit | Kind::RepairData)
+            && !is_weighed
             && self.proposal.target_member().as_ref() == Some(own)
             && rest.renewed(own).is_some_and(|note| {
                 // One that does not participate may still be copying the data.
@@ -237,7 +240,7 @@ impl Judge<'_> {
             return Some(format!("{own} holds none of the cluster's data"));
         }
         let (member, leading) = rest.leading()?;
-        let may_fork = discards_data(kind)
+        let may_fork = kind.touch().changes_data()
             && !matches!(kind, Kind::RepairData | Kind::Resync | Kind::WipeMember)
             || Action::of(self.proposal).adopts_data();
         (!may_fork && has_left(best, &leading.reading)).then(|| {
@@ -300,7 +303,7 @@ impl Judge<'_> {
     }
 
     fn restores_service(&self) -> bool {
-        let promotes = matches!(self.proposal.kind, Kind::Failover | Kind::ActivateRegion);
+        let promotes = self.proposal.kind.touch() == Touch::Promote;
         promotes || Declaration::declares(self.proposal) && !self.is_partial()
     }
 
@@ -320,18 +323,21 @@ impl Judge<'_> {
 
     /// Returns the loss at the action's fork, or without one the fall of the best position.
     fn loss(&self, all: &ClusterReadings, rest: &ClusterReadings) -> Option<Loss> {
-        let discard =
-            Discard::of(self.charter, self.proposal, self.own).filter(|_| self.has_worked);
-        let Some((discard, (kept, forecast))) = discard.zip(self.before.forecast.as_ref()) else {
-            // Only the agent of a survivor that has started can measure the loss of a declaration.
-            let fall = self.fall(rest).filter(|_| !Declaration::declares(self.proposal));
-            let set_aside =
-                self.before.forecast.as_ref().filter(|_| self.proposal.kind == Kind::Readmit);
-            return fall.into_iter().chain(set_aside.map(|(_, loss)| *loss)).reduce(Loss::or);
-        };
-        Some(match discard {
-            Discard::Replacement => forecast.or(self.fall(rest).unwrap_or(Loss::UNKNOWN)),
-            Discard::Declaration(ended) => {
+        let touch = self.proposal.kind.touch();
+        let declaration = Declaration::of(self.charter, self.proposal).ok().flatten();
+        // Only the agent of a survivor that has started can measure the loss of a declaration.
+        let fall = self.fall(rest).filter(|_| !Declaration::declares(self.proposal));
+        let Some((kept, forecast)) = &self.before.forecast else { return fall };
+        if !touch.changes_data() {
+            // A stop, a rewind or a set-aside has cost its data even if the member has not come back.
+            return Some(forecast.or(fall.unwrap_or(Loss::NONE)));
+        }
+        if !self.has_worked {
+            return fall;
+        }
+        Some(match declaration {
+            Some(declaration) => {
+                let ended = Vec::from_iter(declaration.ended().cloned());
                 let at_fork = declared_loss(
                     (&self.proposal.param, &ended),
                     (self.own, true, false),
@@ -342,11 +348,12 @@ impl Judge<'_> {
                 let fall = own.map_or(Loss::NONE, |own| fall_of_survivor(kept, &own.reading));
                 forecast.or(Loss { known: at_fork.known.saturating_add(fall.known), ..fall })
             }
-            Discard::Promotion => match self.loss_at_promotion(all) {
+            None if touch == Touch::Promote => match self.loss_at_promotion(all) {
                 Some((loss, true)) => loss,
                 Some((loss, false)) => forecast.or(loss),
                 None => forecast.or(Loss::UNKNOWN),
             },
+            None => forecast.or(fall.unwrap_or(Loss::UNKNOWN)),
         })
     }
 

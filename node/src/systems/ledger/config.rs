@@ -14,6 +14,7 @@ use super::recover::Copier;
 use crate::action::Adapter;
 use crate::host::program::Program;
 use crate::member::copies::Copies;
+use crate::member::footprint::{Footprint, Writing};
 use crate::member::site::Site;
 use crate::member::stop_check::Remains;
 use crate::observe::own_ids::OwnIds;
@@ -165,6 +166,7 @@ pub(crate) fn build(
     Ok(Arc::new(LedgerAdapter {
         directory: directory.or_else(|| site.gate.directory.clone()),
         ids: OwnIds::new(site.data_dir, table.guarded().agent),
+        footprint: Footprint::new(site.data_dir, Writing::Flushes),
         member: site.member.to_string(),
         nodes,
         caller: config.caller,

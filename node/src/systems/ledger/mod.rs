@@ -47,6 +47,7 @@ use crate::action::{
     Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge,
 };
 use crate::host::GateConfig;
+use crate::member::footprint::Footprint;
 use crate::member::text::list;
 use crate::member::wait::Wait;
 use crate::observe::own_ids::OwnIds;
@@ -92,6 +93,7 @@ struct LedgerAdapter {
     /// The own member's data directory, if the configuration names it.
     directory: Option<PathBuf>,
     ids: OwnIds,
+    footprint: Footprint,
     verify: Duration,
 }
 

@@ -15,7 +15,7 @@ use quorate_proto::shell;
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
 use super::preflight::{EXPORT, too_long_for_new_node};
-use crate::action::{DiskError, MemberReader};
+use crate::action::{DiskError, MemberReader, Unsaved};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
 use crate::observe::own_ids::history_of;
@@ -64,7 +64,14 @@ impl MemberReader for LedgerAdapter {
         reading.problem = problem;
         reading.history = self.history_by_id().await;
         self.ids.learn(&mut reading);
+        if let Some(directory) = self.directory.clone().filter(|_| own.version == Version::B) {
+            self.footprint.note(directory);
+        }
         Ok(reading)
+    }
+
+    async fn read_unsaved(&self, _stops: bool, deadline: Duration) -> Option<Unsaved> {
+        Box::pin(self.unsaved(deadline)).await
     }
 
     /// Only a disk without data has a position. Version A discards its state at a start, and version B

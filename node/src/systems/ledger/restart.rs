@@ -1,37 +1,25 @@
-//! The ledger's judgement of a restart: version A empties its state at every start.
+//! The data that a node comes back with, and the judgement of its restart. Version A empties its state
+//! at every start.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::reading::Reading;
 use quorate_attest::shell;
+use quorate_platform::blocking;
 
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
 use super::{LedgerAdapter, POLL};
-use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
+use crate::action::{MeasuredEffect, Precondition, RestartJudge, Unsaved, Witness};
 use crate::member::wait::Wait;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl RestartJudge for LedgerAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
-        let now = self.ask(deadline).await;
-        let version = now.live().map(|(_, says)| says.version).next();
-        let has_data = now.leader().is_none_or(|(_, says)| says.position() > 0);
-        let empties = version.or_else(|| self.version_on_disk()) == Some(Version::A) && has_data;
-        let fact = if empties {
-            format!(
-                "version A empties its state at every start and never replays it. While the others \
-                 have a quorum, move the data directory aside and run `{}`; otherwise run \
-                 `quorate status`",
-                shell::quorate("proposal create rejoin")
-                    .argument(format!("member:{}", self.member))
-            )
-        } else {
-            "no start is known to lose data".to_owned()
-        };
-        (now.witness(), vec![Precondition::check("restart-keeps-data", !empties, fact)])
+        (self.ask(deadline).await.witness(), Vec::new())
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
@@ -52,6 +40,43 @@ impl RestartJudge for LedgerAdapter {
 }
 
 impl LedgerAdapter {
+    /// Reads what the node would come back with, if it is of version A or has older files. Either way it
+    /// votes and answers reads as if it had everything.
+    pub(super) async fn unsaved(&self, deadline: Duration) -> Option<Unsaved> {
+        let now = self.ask(deadline / 2).await;
+        let own = now.of(&self.member).map(|(_, says)| says);
+        let any = || now.live().map(|(_, says)| says.version).next();
+        let version = own.map(|says| says.version).or_else(|| match self.directory {
+            Some(_) => self.version_on_disk(),
+            None => any(),
+        })?;
+        let rejoin = shell::quorate("proposal create rejoin")
+            .argument(format_args!("member:{}", self.member));
+        let rejoin =
+            format!("while the others have a quorum, move its data aside and run `{rejoin}`");
+        if version == Version::B {
+            let (directory, files) = (self.directory.clone()?, self.footprint.clone());
+            let is_older =
+                own.is_none() && blocking::run(move || files.is_older(&directory)).await.ok()?;
+            return is_older.then(|| Unsaved {
+                cause: "its files are older than those of its last run".to_owned(),
+                cure: format!("put its own data back; or {rejoin}"),
+                ..Unsaved::default()
+            });
+        }
+        // A stopped node on data is taken to hold what the leader does.
+        let leader = now.leader().map(|(_, says)| says).filter(|_| self.directory.is_some());
+        let held = own.or(leader).map(|says| Reading::at(Some(says.position())));
+        Some(Unsaved {
+            kept: Reading::at(Some(0)),
+            is_running: own.is_some(),
+            held,
+            cause: "version A empties its state at every start and never replays it".to_owned(),
+            cure: rejoin,
+            ..Unsaved::default()
+        })
+    }
+
     /// Tells the version when no node answers: only version B writes a file `cluster_id`.
     pub(super) fn version_on_disk(&self) -> Option<Version> {
         let directory = self.directory.as_ref()?;

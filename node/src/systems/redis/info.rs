@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Fork, Reading, Role};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use zeroize::Zeroizing;
@@ -25,16 +26,26 @@ pub(super) struct Info {
     cannot_save: bool,
     /// The setting `min-replicas-to-write`, if it is in force and may be read.
     min_replicas: Option<u64>,
+    settings: BTreeMap<&'static str, String>,
 }
 
 impl Info {
     pub(super) async fn ask(server: &Server, deadline: Duration) -> Result<Self, String> {
-        let asked = patience::timeout(deadline, Box::pin(Self::exchange(server))).await;
+        Self::ask_with(server, &[], deadline).await
+    }
+
+    /// Also asks for the `settings` in force, as far as the login may read them.
+    pub(super) async fn ask_with(
+        server: &Server,
+        settings: &[&'static str],
+        deadline: Duration,
+    ) -> Result<Self, String> {
+        let asked = patience::timeout(deadline, Box::pin(Self::exchange(server, settings))).await;
         let asked = asked.unwrap_or_else(|_| Err("no answer in time; see its log".to_owned()));
         asked.map_err(|why| format!("cannot read Redis at {}: {why}", server.authority()))
     }
 
-    async fn exchange(server: &Server) -> Result<Self, String> {
+    async fn exchange(server: &Server, settings: &[&'static str]) -> Result<Self, String> {
         let credentials = server.access().credentials().map_err(|why| why.to_string())?;
         let stream = server.connect("redis").await.map_err(|why| why.to_string())?;
         let mut session = Session(BufReader::new(stream));
@@ -58,6 +69,10 @@ impl Info {
         if info.number("min_slaves_good_slaves").is_some() {
             let setting = session.call(&["CONFIG", "GET", MIN_REPLICAS]).await?;
             info.min_replicas = setting.ok().and_then(|value| value.parse().ok());
+        }
+        for name in settings {
+            let value = session.call(&["CONFIG", "GET", name]).await?;
+            info.settings.extend(value.ok().map(|value| (*name, value)));
         }
         Ok(info)
     }
@@ -91,6 +106,18 @@ impl Info {
     /// Returns whether it has no append-only file, and data that its snapshot lacks.
     pub(super) fn has_unsaved_data(&self) -> bool {
         !self.is("aof_enabled", "1") && !self.is("rdb_changes_since_last_save", "0")
+    }
+
+    pub(super) fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+
+    pub(super) fn has_log(&self) -> bool {
+        self.is("aof_enabled", "1")
+    }
+
+    pub(super) fn has_failed_to_save(&self) -> bool {
+        self.is("rdb_last_bgsave_status", "err") || self.is("aof_last_write_status", "err")
     }
 
     /// Returns the time of its last save or else of its start, if its snapshot holds all its data.
@@ -130,6 +157,13 @@ impl Info {
         let no_link = "its link to the primary is down; check the primary, `replicaof` and \
                        `masterauth`";
         reading.problem = is_cut_off.then_some(no_link).or(refusal).map(str::to_owned);
+        if self.has_failed_to_save() {
+            let cure = "check its disk and its log, then run BGSAVE";
+            reading.trouble =
+                Trouble::new("not-saving", "its last save has failed", cure).map(Box::new);
+        }
+        // Only an append-only file is written before the answer.
+        reading.copies = (role == Some(Role::Writer) && !self.has_log()).then_some(0);
         // The offsets of servers that do not replicate each other have nothing in common.
         if matches!(role, Some(Role::Writer | Role::Follower)) {
             let id = |name: &str| format!("{RUN_HISTORY}{}", self.fields.get(name)?).parse().ok();

@@ -6,6 +6,7 @@ mod reader;
 mod saved;
 mod settings;
 mod snapshot;
+mod unsaved;
 
 use std::path::Path;
 

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::Word;
+use quorate_attest::id::{MemberId, Word};
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_platform::blocking;
@@ -24,9 +24,10 @@ use super::info::Info;
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
-use crate::action::{DiskError, LIMIT, MemberReader};
+use crate::action::{DiskError, LIMIT, MemberReader, Unsaved};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
+use crate::member::footprint::{Footprint, Writing};
 use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
@@ -60,6 +61,7 @@ pub(super) fn build(
         directory: site.gate.directory.clone(),
         is_guarded: saved::guarded_mark(site.data_dir).is_some().into(),
         state: site.data_dir.to_owned(),
+        footprint: Footprint::new(site.data_dir, Writing::Appends(".incr.aof")),
         seen: Mutex::default(),
     }))
 }
@@ -78,13 +80,14 @@ fn server(probe: &Probe) -> Option<Server> {
 }
 
 #[derive(Debug)]
-struct Reader {
-    own: Option<Server>,
+pub(super) struct Reader {
+    pub(super) own: Option<Server>,
     peers: Peers,
-    service: Option<Service>,
+    pub(super) service: Option<Service>,
     directory: Option<PathBuf>,
     /// The agent's own data directory.
-    state: PathBuf,
+    pub(super) state: PathBuf,
+    pub(super) footprint: Footprint,
     /// Whether the member was last read as a primary with saved data.
     is_guarded: AtomicBool,
     seen: Mutex<Seen>,
@@ -97,6 +100,10 @@ struct Seen {
     replicates: bool,
     /// Whether the own member was a replica when it last answered.
     is_replica: bool,
+    /// Whether it then had data that its files lack.
+    has_unsaved_data: bool,
+    /// The place of its append-only files, with their version.
+    log: Option<(String, Option<PathBuf>)>,
     /// The addresses at which peers have answered.
     answered: BTreeSet<String>,
     surveyed: Option<Instant>,
@@ -115,7 +122,7 @@ impl Reader {
         let mut seen = self.seen.lock().await;
         if !seen.replicates && seen.surveyed.is_none_or(|at| at.elapsed() >= age_max) {
             seen.surveyed = Some(Instant::now());
-            for (address, info) in self.ask_peers(deadline).await {
+            for (_, address, info) in self.ask_peers(deadline).await {
                 seen.replicates |= info.is_replica();
                 seen.answered.insert(address);
             }
@@ -129,15 +136,15 @@ impl Reader {
         peers.iter().all(|(_, probe)| has_answered(probe)).then_some(Role::NotApplicable)
     }
 
-    /// Returns the address and the answer of each peer that answers.
-    async fn ask_peers(&self, deadline: Duration) -> Vec<(String, Info)> {
+    /// Returns the name, the address and the answer of each peer that answers.
+    pub(super) async fn ask_peers(&self, deadline: Duration) -> Vec<(MemberId, String, Info)> {
         let within = deadline.min(SURVEY_WITHIN);
         let mut asked = Vec::new();
-        for (_, probe) in self.peers.others() {
+        for (member, probe) in self.peers.others() {
             let Some(peer) = server(&probe) else { continue };
             asked.push(async move {
                 let info = Info::ask(&peer, within).await.ok()?;
-                Some((peer.authority().to_owned(), info))
+                Some((member, peer.authority().to_owned(), info))
             });
         }
         join_all(asked).await.into_iter().flatten().collect()
@@ -153,14 +160,14 @@ impl Reader {
             Some(_) | None => {}
         }
         let answers = self.ask_peers(deadline).await;
-        let primaries = answers.into_iter().map(|(_, info)| info).filter(Info::is_primary);
+        let primaries = answers.into_iter().map(|(.., info)| info).filter(Info::is_primary);
         let mut readings = primaries.map(|info| info.reading(Some(Role::Writer)));
         let forks = readings.find(|it| it.history.as_ref() == Some(history)).map(|it| it.forks);
         seen.followed = Some((history.clone(), forks.clone().ok_or_else(Instant::now)));
         forks.unwrap_or_default()
     }
 
-    async fn settings(&self) -> Result<(Settings, Launch), DiskError> {
+    pub(super) async fn settings(&self) -> Result<(Settings, Launch), DiskError> {
         let launch = self.service.as_ref().ok_or(DiskError::Unsupported(None))?.launch().await?;
         launch.arguments_of(super::PROGRAM).ok_or(DiskError::Unsupported(None))?;
         let read = blocking::run(move || Ok((Settings::read(&launch)?, launch))).await;
@@ -188,7 +195,7 @@ impl Reader {
     }
 
     /// Returns the settings with the member's data directory.
-    async fn files(&self) -> Option<(Settings, PathBuf)> {
+    pub(super) async fn files(&self) -> Option<(Settings, PathBuf)> {
         let (settings, launch) = self.settings().await.ok()?;
         let directory = self.directory.clone().or_else(|| settings.directory(&launch))?;
         Some((settings, directory))
@@ -213,6 +220,25 @@ impl Reader {
         let saved = blocking::run(read).await.ok().flatten().unwrap_or_default();
         self.seen.lock().await.files = Some((version, saved));
         saved
+    }
+
+    /// Returns whether the member had data that its files lack when it last answered.
+    pub(super) async fn had_unsaved_data(&self) -> bool {
+        self.seen.lock().await.has_unsaved_data
+    }
+
+    /// Notes how far the append-only files of the running member reach.
+    async fn note_log(&self, info: &Info) {
+        let version = info.files_version();
+        let known = self.seen.lock().await.log.clone().filter(|(known, _)| *known == version);
+        let root = match known {
+            Some((_, root)) => root,
+            None => self.files().await.map(|(settings, directory)| settings.log_in(&directory)),
+        };
+        self.seen.lock().await.log = Some((version, root.clone()));
+        if let Some(root) = root {
+            self.footprint.note(root);
+        }
     }
 
     /// Returns the offsets since the last save of a primary, if they hold no write.
@@ -248,7 +274,7 @@ impl Reader {
         is_its_own.then(|| Gap::new(history, from, position.saturating_add(PING_BYTES)))
     }
 
-    async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, DiskError> {
+    pub(super) async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, DiskError> {
         let (settings, launch) = self.settings().await?;
         let mut reading = Reading::default();
         if let Some(path) = self.snapshot_in(folder, (&settings, &launch)) {
@@ -265,6 +291,8 @@ impl Reader {
             (reading.history, reading.position) = (None, reading.position.filter(|it| *it == 0));
             reading.gap = None;
         }
+        let is_lazy = reading.role == Some(Role::Writer) && settings.snapshot().is_some();
+        reading.copies = is_lazy.then_some(0);
         Ok(reading)
     }
 }
@@ -279,7 +307,11 @@ impl MemberReader for Reader {
         let mut seen = self.seen.lock().await;
         seen.is_replica = info.is_replica();
         seen.replicates |= info.is_replica();
+        seen.has_unsaved_data = info.has_unsaved_data();
         drop(seen);
+        if info.has_log() {
+            Box::pin(self.note_log(&info)).await;
+        }
         let role = if info.is_replica() {
             Some(Role::Follower)
         } else if info.is_primary() {
@@ -319,7 +351,12 @@ impl MemberReader for Reader {
     }
 
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
-        let Err(why) = self.settings().await else { return Vec::new() };
+        let Err(why) = self.settings().await else {
+            let fact = "Redis's data directory is unknown, so a primary may start on less data than \
+                        its replicas hold";
+            let warning = || HostCheck::warning(LIMIT, fact, "set `dir`, or [gate] directory");
+            return Vec::from_iter(self.files().await.is_none().then(warning));
+        };
         let fix = match &why {
             DiskError::Failed(why) => why.as_str(),
             DiskError::Unsupported(_) | DiskError::InUse(_) | DiskError::Pending => {
@@ -351,6 +388,10 @@ impl MemberReader for Reader {
         }
         // A command may give the position of a server that refuses this agent's login.
         self.settings().await.map_or(true, |(settings, _)| settings.snapshot().is_some())
+    }
+
+    async fn read_unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
+        Box::pin(self.unsaved(stops, deadline)).await
     }
 
     /// Assumes the writer in doubt, because replicas that are down would follow it later.

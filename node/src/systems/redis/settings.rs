@@ -61,6 +61,10 @@ impl Settings {
         self.0.get(name).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
     }
 
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(String::as_str)
+    }
+
     pub(super) fn is_replica(&self) -> bool {
         self.0.get("replicaof").is_some_and(|of| !of.eq_ignore_ascii_case("no one"))
     }
@@ -93,6 +97,14 @@ impl Settings {
         let (manifest, name) = self.log();
         let exists = |name: &str| directory.join(name).try_exists().ok();
         Some(exists(&manifest)? || exists(name)?)
+    }
+
+    /// Returns the folder of the append-only files in `directory`, or else the single file.
+    pub(super) fn log_in(&self, directory: &Path) -> PathBuf {
+        let (manifest, name) = self.log();
+        let manifest = directory.join(manifest);
+        let folder = manifest.parent().filter(|_| manifest.exists());
+        folder.map_or_else(|| directory.join(name), Path::to_owned)
     }
 
     /// Returns the size of the files in `directory` that a start would load.

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
 use super::lag::LagCheck;
+use super::loss::LossCheck;
 use super::{CallResult, CallState, Monitor, MonitorState, VoteProgress, beside};
 use crate::action::Action;
 use crate::adapters::OFFENCES_FILE;
@@ -36,6 +37,8 @@ enum Evidence {
     Signer(MemberId),
     /// The log proves the offence, and only the readings can tell whether the chain bears the ban.
     Lag(Box<LagCheck>),
+    /// Only the readings can tell whether the start would lose data.
+    Loss(Box<LossCheck>),
 }
 
 impl Monitor {
@@ -68,9 +71,9 @@ impl Monitor {
                 Evidence::For => self.cast(state, &proposal, tell),
                 Evidence::Missing(why) => state.abstentions.note(id, why, self.clock.now()),
                 Evidence::NoVoice => {}
-                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_)
+                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_) | Evidence::Loss(_)
                     if state.judged.contains(&id) => {}
-                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_)
+                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_) | Evidence::Loss(_)
                     if state.judging == CallState::Yes =>
                 {
                     waiting = true;
@@ -81,6 +84,11 @@ impl Monitor {
                     self.ask_about_signer(id, target, tell);
                 }
                 Evidence::Lag(check) => {
+                    state.judging = CallState::Yes;
+                    state.judged.insert(id);
+                    judge_beside(id, async move { check.run().await }, tell);
+                }
+                Evidence::Loss(check) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
                     judge_beside(id, async move { check.run().await }, tell);
@@ -148,9 +156,12 @@ impl Monitor {
             })
         };
         match ballot {
-            Ok(Ballot::Approve) => Ok(self
-                .needed_signer(state, history, proposal)
-                .map_or(Evidence::For, Evidence::Signer)),
+            Ok(Ballot::Approve) => Ok(match self.needed_signer(state, history, proposal) {
+                Some(signer) => Evidence::Signer(signer),
+                None => {
+                    self.loss_check(state, history, proposal).map_or(Evidence::For, Evidence::Loss)
+                }
+            }),
             Ok(Ballot::ByEvidence(agents)) => {
                 let evidence = proposal.evidence.clone();
                 let known = self.journal.with(move |journal| {

@@ -14,6 +14,7 @@ mod found;
 mod guard_health;
 mod inquiry;
 mod lag;
+mod loss;
 mod own;
 mod signalled;
 mod signer;

@@ -1,6 +1,5 @@
 //! Growing a ledger back and restarting its members, against the fake with version A's defects.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -237,10 +236,12 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     let adapters = config.adapters(&Permits::default()).expect("adapters");
     let restarter = adapters.of(Kind::Restart).expect("it restarts");
     let before = prepared(&*restarter, &action_with(Kind::Restart, "member:n1", &[])).await;
-    assert_eq!(unmet(&before), "restart-keeps-data");
-    let done = restarter.execute(&before, &long()).await;
-    assert_eq!(done.answer, Answer::RefusedPrecondition);
-    assert!(done.detail.contains("rejoin member:n1"), "{done:?}");
+    let ledger = adapters.of(Kind::AddMember).expect("a ledger");
+    let reader = ledger.roles().reader.expect("a reader");
+    let unsaved = reader.read_unsaved(true, SOON).await.expect("version A keeps nothing");
+    assert!(unsaved.is_running && unsaved.held.is_some_and(|held| held.position > Some(0)));
+    assert_eq!(unsaved.kept.position, Some(0));
+    assert!(unsaved.cure.contains("rejoin member:n1"), "{}", unsaved.cure);
 
     let judge = adapters
         .of(Kind::AddMember)
@@ -258,8 +259,6 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
 #[tokio::test]
 async fn a_restart_is_refused_if_its_checks_leave_too_little_time() {
     let (dead, pki) = (two_nodes().await, Pki::new());
-    // Version A may restart only without data.
-    dead.world.lock().await.tips.values_mut().for_each(BTreeMap::clear);
     let table = dead.table(&dead.survivor.data, "");
     let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
     let adapters = config.adapters(&Permits::default()).expect("adapters");

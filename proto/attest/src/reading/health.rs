@@ -51,6 +51,8 @@ pub mod cause {
     pub const LOGIN_REFUSED: &str = "login-refused";
     /// The member's start waits at its gate.
     pub const GATE_CLOSED: &str = "gate-closed";
+    /// The member's start would lose acknowledged data, and is held back.
+    pub const WOULD_LOSE_DATA: &str = "would-lose-data";
     /// The member has reached a halt that its operators have planned, as for an upgrade.
     pub const PLANNED_HALT: &str = "planned-halt";
     /// The member's state digest differs from the other members' at one position. No agent signs this

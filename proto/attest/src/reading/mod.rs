@@ -12,6 +12,7 @@ mod note;
 mod problem;
 mod report;
 pub mod roster;
+mod unsaved;
 mod verdict;
 pub mod weigh;
 

@@ -1,12 +1,15 @@
-//! A loss as a voter weighs it: counted up to the remembered marks, with the extent of the rest.
+//! The one question before a member starts, stops or gets other data: [`loss`] (*last-copy*).
+//!
+//! Executors, preflights, voters and gates gather their own readings, and share this function. A loss is
+//! counted up to the remembered marks, with the extent of the rest.
 //!
 //! The rules are those of the signed loss in `tests/model/src/data`. Data beyond a known fork still has
 //! a history in common with the cluster's, so it is counted from that fork and is not called unrelated.
 
 use super::damage::Damage;
 use super::data::{DiskClass, RUN_HISTORY};
-use super::declared::{declared_loss, is_foreign};
-use super::{ClusterReadings, Reading, Role, Source};
+use super::declared::{declared_loss, is_apart, is_foreign};
+use super::{ClusterReadings, Reading, Role, Source, unsaved};
 use crate::id::{ClusterId, MemberId};
 use crate::log_time::LogTime;
 use crate::mutant;
@@ -41,6 +44,63 @@ impl Weighed {
     }
 }
 
+/// The way in which a member, or its cluster, comes to go on from the data that is kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Change<'a> {
+    /// The running member stops, and its disk keeps that data.
+    Stop,
+    /// The stopped member starts on it.
+    Start,
+    /// The running member stops, and starts on it.
+    Restart,
+    /// The member gives up its own data to follow the cluster. The kept data is the writer's, if it has
+    /// a position.
+    Rejoin,
+    /// It replaces the member's data.
+    Replacement {
+        /// Whether it is a backup.
+        is_backup: bool,
+    },
+    /// The standby that holds it becomes the writer.
+    Promotion {
+        /// That standby, if it is known.
+        keeper: Option<&'a MemberId>,
+    },
+    /// The member goes on from it as the survivor.
+    Declaration {
+        /// The parameters of the voted text.
+        params: &'a [Param],
+        /// The dead and the fenced members.
+        ended: &'a [MemberId],
+        /// Whether the kept data is the member's own, and no backup.
+        is_own_data: bool,
+        /// Whether the cluster has gone on without the member before.
+        is_left_behind: bool,
+    },
+}
+
+/// Returns the acknowledged data that `change` destroys or makes the system discard, if `member` goes on
+/// from `kept`. Outside a declaration, `all` omits the other members whose data a vote has given up.
+pub fn loss(
+    all: &ClusterReadings,
+    member: &MemberId,
+    change: Change<'_>,
+    kept: &Reading,
+) -> Weighed {
+    match change {
+        Change::Stop => Weighed::new(unsaved::of_stop(all, member, kept), None),
+        Change::Start => Weighed::new(unsaved::of_start(all, member, kept, false), None),
+        Change::Restart => Weighed::new(unsaved::of_start(all, member, kept, true), None),
+        Change::Rejoin if kept.position.is_some() => rewind(all, member, kept),
+        Change::Rejoin => rejoin(all, member),
+        Change::Replacement { is_backup } => replacement(all, member, kept, is_backup),
+        Change::Promotion { keeper } => promotion(all, kept, keeper),
+        Change::Declaration { params, ended, is_own_data, is_left_behind } => {
+            declaration((params, ended), (member, is_own_data, is_left_behind), kept, all)
+        }
+    }
+}
+
 /// Weighs going on from the last reading of `survivor`, without all other members.
 pub fn surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Weighed {
     let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
@@ -49,7 +109,7 @@ pub fn surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: boo
 }
 
 /// Weighs a declaration whose `survivor` goes on from `kept`, which may be its own data.
-pub fn declaration(
+fn declaration(
     (params, ended): (&[Param], &[MemberId]),
     (survivor, is_own_data, is_left_behind): (&MemberId, bool, bool),
     kept: &Reading,
@@ -89,7 +149,7 @@ pub fn declaration(
 }
 
 /// Weighs the promotion of the standby `keeper`, which holds `kept`.
-pub fn promotion(all: &ClusterReadings, kept: &Reading, keeper: Option<&MemberId>) -> Weighed {
+fn promotion(all: &ClusterReadings, kept: &Reading, keeper: Option<&MemberId>) -> Weighed {
     if keeper.is_some_and(|keeper| is_replaced(all, keeper, kept)) {
         return Weighed::UNRELATED;
     }
@@ -98,7 +158,7 @@ pub fn promotion(all: &ClusterReadings, kept: &Reading, keeper: Option<&MemberId
 }
 
 /// Weighs replacing the data of `member` by `source`, which may be a backup.
-pub fn replacement(
+fn replacement(
     all: &ClusterReadings,
     member: &MemberId,
     source: &Reading,
@@ -112,6 +172,53 @@ pub fn replacement(
         loss = loss.or(below_marks(all, source));
     }
     bounded(all, source, loss)
+}
+
+/// Weighs cutting the data of `member` back to what it shares with the writer's, which is `kept`.
+fn rewind(all: &ClusterReadings, member: &MemberId, kept: &Reading) -> Weighed {
+    let Some(own) = all.of(member) else { return Weighed::new(Loss::UNKNOWN, None) };
+    let Reading { role, copies, .. } = own.reading;
+    // A writer that waits for copies has acknowledged nothing that it alone holds.
+    if role == Some(Role::Writer) && copies > Some(1) || mutant::is("rewind-loses-nothing") {
+        return Weighed::new(Loss::NONE, None);
+    }
+    let has_moved_on = role != Some(Role::Follower) && own.source != Source::Disk;
+    let unread = if has_moved_on { Loss::UNKNOWN } else { Loss::NONE };
+    Weighed::new(all.without_gap(&own.reading).ahead_of(kept).or(unread), None)
+}
+
+/// Weighs setting the data of `member` aside. Positions do not tell how much of what the cluster lacks
+/// was acknowledged.
+fn rejoin(all: &ClusterReadings, member: &MemberId) -> Weighed {
+    let none = Weighed::new(Loss::NONE, None);
+    let Some(mut note) = all.of(member).filter(|it| it.reading.position > Some(0)).cloned() else {
+        return none;
+    };
+    let mut others = all.clone();
+    others.retain(|other| other != member);
+    let kept = others.leading().map(|(_, it)| &it.reading);
+    // Another cluster's data counts even if this member has never taken part in this one.
+    let is_apart = kept.is_some_and(|it| is_apart(&note.reading, it));
+    // The note of an emptied member still shows the data that it had.
+    let is_unrelated = all.class(member) != DiskClass::Emptied
+        && kept.is_some_and(|it| are_unrelated(&note.reading, it, &note.cluster));
+    // A member gives nothing up by missing the rejoin of another.
+    if kept.is_none_or(|it| note.reading.is_related_to(it)) {
+        note.decided = u64::MAX;
+    }
+    // Its own data must not pass for the cluster's.
+    note.source = Source::Memory;
+    let mut counted = all.clone();
+    counted.insert(member, note);
+    counted.drop_outdated();
+    let has_more = is_apart || counted.of(member).is_some() && counted.lag(member).is_none();
+    if !has_more || mutant::is("rejoin-hides-loss") {
+        none
+    } else if is_unrelated {
+        Weighed::UNRELATED
+    } else {
+        Weighed::new(Loss::UNKNOWN, None)
+    }
 }
 
 /// Returns the loss of a cold start from `survivor` that only the marks show.
@@ -217,8 +324,10 @@ fn below_marks(all: &ClusterReadings, kept: &Reading) -> Loss {
 }
 
 /// Returns the loss of the writes that a crashed member may have acknowledged without flushing them.
+/// Those of a single writer are counted at its followers.
 fn unflushed(all: &ClusterReadings) -> Loss {
-    let mut notes = all.iter().filter_map(|(_, note)| note);
+    let notes = all.iter().filter_map(|(_, note)| note);
+    let mut notes = notes.filter(|note| note.reading.role != Some(Role::Writer));
     let may_lack = notes.any(|note| note.source == Source::Disk && note.reading.copies == Some(0));
     if may_lack && !mutant::is("unflushed-disk-is-complete") { Loss::UNKNOWN } else { Loss::NONE }
 }

@@ -243,8 +243,10 @@ impl World {
         let (survivor, disk) = (&hosts[at].member, hosts[at].disk);
         let others = hosts.iter().map(|host| host.member.clone()).filter(|it| it != survivor);
         let (ended, all) = (others.collect::<Vec<_>>(), readings(&hosts, now));
-        let signed =
-            weigh::declaration((&[], &ended), (survivor, true, false), &disk.reading(), &all);
+        let (is_own_data, is_left_behind) = (true, false);
+        let change =
+            weigh::Change::Declaration { params: &[], ended: &ended, is_own_data, is_left_behind };
+        let signed = weigh::loss(&all, survivor, change, &disk.reading());
         let is_excused = |time: LogTime| {
             matches!(signed.extent, Some(Extent::Since(moment)) if time > moment)
                 || signed.extent == Some(Extent::Unbounded)

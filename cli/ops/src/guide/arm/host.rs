@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_attest::remediation::Touch;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
 use quorate_node::config::managed::{GatedMember, is_wiped};
@@ -138,6 +139,10 @@ impl Host<'_> {
             if restart == Restart::IfSpared {
                 coordinators.check_spare().await?;
             }
+            self.gate.check_loss(Touch::Restart).map_err(|why| {
+                refused(format!("cannot restart {name}: {why}"))
+                    .help(format!("add --no-restart; or {}, and repeat this command", why.cure))
+            })?;
             self.console.say(&format!("Stopping {name}."));
             *is_stopped = true;
             member.stop().await.map_err(refused)?;
@@ -161,6 +166,10 @@ impl Host<'_> {
                  with --no-restart",
                 self.config.member
             )));
+        }
+        if is_stopped && let Err(why) = self.gate.check_loss(Touch::Start) {
+            let (name, next) = (&self.config.member, &why.cure);
+            return Err(refused(format!("{name} stays stopped behind its gate: {why}; {next}")));
         }
         // The gate stands aside from here on, so the member starts even if the installer fails.
         set_mode(self.config, HostMode::Watching)?;

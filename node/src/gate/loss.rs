@@ -1,0 +1,189 @@
+//! The question what a start or a stop on this host would lose (*last-copy*).
+//!
+//! The agent answers it, because it also has the other agents' readings and knows what a vote has
+//! accepted. Without an agent, the gate asks the members itself.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::time::Duration;
+use std::{fmt, io};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::health::{MemberCondition, Trouble, cause};
+use quorate_attest::reading::{ClusterReadings, Reading, Role, Source};
+use quorate_attest::remediation::Touch;
+use quorate_attest::shell;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::ask::{ask_loss, within_time};
+use crate::action::{Permits, Precondition, Unsaved};
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::reading::{Forecast, MemberMemory};
+
+/// The name of the check that a stop or a start loses no data.
+pub(crate) const KEEPS_DATA: &str = "restart-keeps-data";
+/// The name of the check that a member which is stopped could start again.
+const CAN_START: &str = "can-start";
+/// The time that the members get to answer. With [`FETCH_MAX`] it is shorter than a conversation.
+const READ_MAX: Duration = Duration::from_secs(2);
+/// The longest delay of a start by coordinators that do not answer.
+const FETCH_MAX: Duration = Duration::from_secs(1);
+
+/// The refusal of a start or a stop.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldBack {
+    /// The name of the check that has failed.
+    pub check: String,
+    /// The loss and its cause.
+    pub fact: String,
+    /// The step that keeps the data.
+    pub cure: String,
+    /// The command with which operators give the data up, if a vote can.
+    pub vote: Option<String>,
+}
+
+impl fmt::Display for HeldBack {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}: {}", self.check, self.fact)
+    }
+}
+
+impl HeldBack {
+    fn new(names: (&ClusterId, &MemberId), forecast: &Forecast, unsaved: Unsaved) -> Self {
+        let vote = shell::quorate("restart")
+            .argument(names.1)
+            .option("--cluster", names.0)
+            .option("--accept-loss", forecast.to_accept(&unsaved))
+            .option("--reason", "lost");
+        let fact = format!("{}, so the data loss would be {}", unsaved.cause, forecast.loss);
+        Self { check: KEEPS_DATA.to_owned(), fact, cure: unsaved.cure, vote: Some(vote.into()) }
+    }
+
+    /// Returns both ways forward.
+    #[must_use]
+    pub fn next_step(&self) -> String {
+        let vote = self.vote.as_ref().map(|vote| format!("; or give the data up: `{vote}`"));
+        format!("{}{}", self.cure, vote.unwrap_or_default())
+    }
+
+    /// Returns it as the trouble of a stopped member.
+    pub(crate) fn trouble(&self) -> Option<Trouble> {
+        Trouble::new(cause::WOULD_LOSE_DATA, self.fact.as_str(), self.next_step())
+    }
+}
+
+/// Returns the fault of a running member's disk, with which it may not come back from a restart.
+fn disk_fault(adapters: &Adapters, touch: Touch) -> Option<Trouble> {
+    let health = adapters.agent().own_health().get().filter(|_| touch == Touch::Restart)?;
+    let runs = matches!(health.condition, MemberCondition::Participating | MemberCondition::Alive);
+    let is_of_disk =
+        |it: &Trouble| matches!(it.cause.as_str(), cause::DISK_FULL | cause::DISK_READ_ONLY);
+    health.trouble.filter(|trouble| runs && is_of_disk(trouble))
+}
+
+/// Returns a failed condition if `touch` would stop a member that may not start again (*no-harm*).
+pub(crate) fn can_start_again(adapters: &Adapters, touch: Touch) -> Option<Precondition> {
+    let Trouble { detail, cure, .. } = disk_fault(adapters, touch)?;
+    Some(Precondition::check(CAN_START, false, format!("{detail}; first {cure}")))
+}
+
+/// Reads the disk of the stopped member `own` into `all`, unless its agent has. Its host may have been
+/// powered on just now.
+pub(crate) async fn read_unless_current(
+    adapters: &Adapters,
+    (all, own): (&mut ClusterReadings, &MemberId),
+    deadline: Duration,
+) {
+    let last = all.of(own).filter(|note| note.source == Source::Memory).cloned();
+    if let Some((mut note, reader)) = last.zip(adapters.reader())
+        && adapters.remains.is_member_stopped().await
+        && let Ok(Ok(disk)) = timeout(deadline, reader.read_disk(deadline)).await
+        && disk.position.is_some()
+    {
+        let copies = disk.copies.or(note.reading.copies);
+        (note.source, note.reading) = (Source::Disk, Reading { copies, ..disk });
+        all.insert(own, note);
+    }
+}
+
+/// Answers the question in the running agent. It fails while that has no verified log.
+pub(crate) async fn ask_in_agent(
+    adapters: &Adapters,
+    touch: Touch,
+) -> Result<Option<HeldBack>, &'static str> {
+    if let Some(Trouble { detail, cure, .. }) = disk_fault(adapters, touch) {
+        return Ok(Some(HeldBack { check: CAN_START.to_owned(), fact: detail, cure, vote: None }));
+    }
+    let Some(unsaved) = adapters.unsaved(touch, READ_MAX).await else { return Ok(None) };
+    let (agent, view) = (adapters.agent(), adapters.agent().view());
+    let unready = "the agent has no verified log yet";
+    let (readings, history) = agent.readings().zip(view.history()).ok_or(unready)?;
+    let own = &history.charter().agent(&readings.name).ok_or(unready)?.member;
+    if touch == Touch::Start && readings.known_data().is_decided {
+        return Ok(None);
+    }
+    let fetched = timeout(FETCH_MAX, readings.fetch(history)).await.ok().and_then(Result::ok);
+    let mut all = fetched.unwrap_or_else(|| readings.own_only(history));
+    let known = (&mut all, &readings.names(history));
+    let forecast =
+        Forecast::of_unsaved((touch, own), &unsaved, known, |all| readings.drop_given_up(all));
+    let is_accepted = |it: &Forecast| {
+        touch == Touch::Start && agent.accepted_loss().is_some_and(|loss| loss.covers(it.loss))
+    };
+    let forecast = forecast.filter(|it| !is_accepted(it));
+    Ok(forecast.map(|it| HeldBack::new((&readings.cluster, own), &it, unsaved)))
+}
+
+/// Has the question answered for a gate or a command. This call blocks.
+pub(super) fn check(
+    config: &Config,
+    touch: Touch,
+    charter: impl FnOnce() -> Charter,
+    now: LogTime,
+) -> Result<(), HeldBack> {
+    if let Ok(answer) = ask_loss(&config.data_dir, touch) {
+        return answer.map_or(Ok(()), Err);
+    }
+    let memory = MemberMemory::load(&config.data_dir).unwrap_or_default();
+    if touch == Touch::Start && memory.known().is_decided {
+        return Ok(());
+    }
+    let unsaved = match read_without_agent(config, touch) {
+        Ok(unsaved) => unsaved,
+        Err(why) if is_lazy_writer(&memory) => {
+            let fact = format!("its disk cannot be compared with its followers: {why}");
+            let cure = "start its agent".to_owned();
+            return Err(HeldBack { check: KEEPS_DATA.to_owned(), fact, cure, vote: None });
+        }
+        Err(_) => None,
+    };
+    let Some(unsaved) = unsaved else { return Ok(()) };
+    let (charter, Config { cluster, member, name, .. }) = (charter(), config);
+    let mut all = memory.alone(&charter, name, now);
+    let names = (charter.origin, cluster.clone(), name.clone());
+    let forecast = Forecast::of_unsaved((touch, member), &unsaved, (&mut all, &names), |_| {});
+    forecast.map_or(Ok(()), |it| Err(HeldBack::new((cluster, member), &it, unsaved)))
+}
+
+/// Returns whether the member was last read as a writer that acknowledges writes before it saves them.
+fn is_lazy_writer(memory: &MemberMemory) -> bool {
+    let last = memory.note().map(|note| (note.reading.role, note.reading.copies));
+    last == Some((Some(Role::Writer), Some(0)))
+}
+
+fn read_without_agent(config: &Config, touch: Touch) -> io::Result<Option<Unsaved>> {
+    // Root must not run the agent's commands.
+    if std::fs::metadata(&config.data_dir)?.uid() != rustix::process::geteuid().as_raw() {
+        return Err(io::Error::other("no agent answers"));
+    }
+    let config = config.clone();
+    within_time(move || {
+        let adapters = config.adapters(&Permits::default());
+        let adapters = adapters.map_err(|why| io::Error::other(why.to_string()))?;
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        Ok(runtime.block_on(adapters.unsaved(touch, READ_MAX)))
+    })
+}

@@ -1,0 +1,68 @@
+//! Withholds the vote for a restart that would lose data, by the signed readings (*last-copy*).
+
+use std::time::Duration;
+
+use quorate_attest::history::History;
+use quorate_attest::id::MemberId;
+use quorate_attest::preflight::{AcceptedLoss, Loss};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::data::Replication;
+use quorate_attest::reading::weigh::{self, Change};
+use quorate_attest::reading::{Role, Source};
+use quorate_attest::remediation::Touch;
+
+use super::{Monitor, MonitorState};
+use crate::probe::detect::MemberView;
+use crate::reading::Readings;
+
+/// The longest delay of a vote by coordinators that do not answer. The executor asks again anyway.
+const READINGS_MAX: Duration = Duration::from_secs(1);
+
+/// The check of a stopped member's disk against its followers.
+pub(super) struct LossCheck {
+    readings: Readings,
+    target: MemberId,
+    accepted: AcceptedLoss,
+}
+
+impl Monitor {
+    /// Returns the check, if `proposal` may start a writer that others copy.
+    pub(super) fn loss_check(
+        &self,
+        state: &MonitorState,
+        history: &History,
+        proposal: &Proposal,
+    ) -> Option<Box<LossCheck>> {
+        let target =
+            proposal.target_member().filter(|_| proposal.kind.touch() == Touch::Restart)?;
+        let readings = self.readings();
+        let has_followers = readings.known_data().replication != Replication::Quorum
+            && matches!(readings.own()?.reading.role, Some(Role::Writer | Role::Follower));
+        // Only a restart that its executor declines moves a playbook on to its failover.
+        let is_awaited = matches!(
+            state.liveness.view(&target, self.clock.now()),
+            MemberView::Suspected(it) if self.leads_to_failover(history.charter(), &it)
+        );
+        let accepted = AcceptedLoss::of(proposal);
+        (has_followers && !is_awaited).then(|| Box::new(LossCheck { readings, target, accepted }))
+    }
+}
+
+impl LossCheck {
+    /// Returns the reason for an abstention as its error.
+    pub(super) async fn run(&self) -> Result<(), String> {
+        let Self { readings, target, accepted } = self;
+        let Ok(Ok(all)) = tokio::time::timeout(READINGS_MAX, readings.of_cluster()).await else {
+            return Ok(());
+        };
+        let Some(disk) = all.renewed(target).filter(|note| note.source == Source::Disk) else {
+            return Ok(());
+        };
+        let loss = weigh::loss(&all, target, Change::Start, &disk.reading).loss;
+        // Only the target's agent can tell whether data without a position is complete.
+        if accepted.covers(Loss { has_unknown: false, ..loss }) {
+            return Ok(());
+        }
+        Err(format!("the start of {target} would have a data loss of {loss}; see `quorate status`"))
+    }
+}
