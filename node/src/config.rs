@@ -320,6 +320,7 @@ impl Config {
         signals::Tables { prometheus, measure, drill }.check(base)?;
         file.consent.map(consent::ConsentTable::check).transpose()?;
         let process = |process: ProcessConfig| ProcessConfig {
+            command: member::anchored_command(&process, base),
             pid_file: base.join(process.pid_file),
             directory: process.directory.map(|directory| base.join(directory)),
             log_file: process.log_file.map(|log| base.join(log)),

@@ -1,5 +1,6 @@
 //! `quorate agent`: runs, lists and enrols agents. Also submits operators' signed acts.
 
+mod disk;
 mod enrol;
 mod hold;
 mod start;
@@ -93,6 +94,19 @@ Examples:
 Use it for the first start of a cluster, and after most of its members went down at once: automation
 restarts single members only. It waits for missing hosts and coordinators until it is interrupted.")]
     StartMember(start::StartArgs),
+    /// Let this host's member start once on a disk that its gate cannot identify
+    #[command(after_help = "\
+Examples:
+  quorate agent accept-disk --reason 'the reader fails, and I checked the volume by its serial number'
+  quorate agent accept-disk --config prod/agent-n1/agent.toml --reason 'own copy, without the marker'
+
+Run it as root, and only if you know that the disk is the member's own: another cluster's data can
+replace this cluster's. It ends a reading that runs, and a waiting gate then opens. It skips no
+tombstone, hold or fence, and accepts no disk that was found emptied, rolled back or foreign.")]
+    AcceptDisk(disk::AcceptArgs),
+    /// Read the member's disk as the agent's user; started by a gate that runs as root
+    #[command(hide = true)]
+    ReadDisk(disk::ReadArgs),
     /// Wait until a stored undo is due, and run it; started by the agent
     #[command(hide = true)]
     UndoTimer {
@@ -136,6 +150,8 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Hold(args) => hold::hold(&args, env),
         Verb::Release(args) => hold::release(&args, env),
         Verb::StartMember(args) => block_on(start::start(&args, env)),
+        Verb::AcceptDisk(args) => disk::accept(&args, env),
+        Verb::ReadDisk(args) => disk::read(&args, env),
         Verb::UndoTimer { file } => block_on(async {
             let ended = Box::pin(quorate_node::adapters::run_undo_timer(&file)).await;
             ended.map(|()| Exit::Ok).map_err(|why| Failure::file(&file, why))

@@ -14,7 +14,8 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{
-    Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
+    Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, check_unchanged_start,
+    join_only,
 };
 use quorate_node::host::clock::Clock;
 use quorate_node::host::hold::Hold;
@@ -130,6 +131,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     if gate.stands_aside(&config) {
         return start_unchecked(program, launch, env);
     }
+    // In ExecCondition=, the command that follows is the unit's.
+    let of_unit = if program.is_none() { unit_command(&config) } else { None };
+    let launch = of_unit.unwrap_or(launch);
     check_directory(&config, &launch)?;
     if args.wait || program.is_some() {
         gate = gate.before(launch.clone());
@@ -170,12 +174,17 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
                 None => launch,
             };
             if program.is_none() {
+                if config.has_unit() {
+                    check_unchanged_start(&config, &launch)
+                        .map_err(|why| failure(&why, &config))?;
+                }
                 launch
             } else {
                 join_only(&config, launch).map_err(|refusal| failure(&refusal, &config))?
             }
         }
     };
+    gate.note_start().map_err(|refusal| failure(&refusal, &config))?;
     let Some(program) = program else {
         return env.succeed(&answer(&allowed));
     };
@@ -185,6 +194,11 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
+}
+
+fn unit_command(config: &Config) -> Option<Launch> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    runtime.block_on(config.ungated_unit_command())
 }
 
 async fn print_moved_data(file: &FileStart, env: &Env) -> CommandResult {

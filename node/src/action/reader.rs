@@ -150,6 +150,15 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         Err(DiskError::Unsupported(None))
     }
 
+    /// Gives the same reading for a start, in a time that does not grow with the data. It need not look
+    /// for damage that the member itself finds when it starts.
+    ///
+    /// # Errors
+    /// As for [`Self::read_disk`].
+    async fn identify_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
+        self.read_disk(deadline).await
+    }
+
     /// Returns how wrong data could displace a better copy. By default it does so in a quorum if the
     /// system has declarations, and otherwise not at all.
     fn replication(&self) -> Option<Replication> {

@@ -66,6 +66,7 @@ use crate::execute::report::Reporter;
 use crate::execute::starter::Starter;
 use crate::execute::work::Worker;
 use crate::execute::{Executor, process_nonce};
+use crate::gate::disk::follow_disk;
 use crate::gate::stopper::Stopper;
 use crate::gate::{Gatekeeper, GatekeeperContext, Holding};
 use crate::host::clock::Clock;
@@ -255,6 +256,7 @@ impl Agent {
             AgentHandles { signer, journal, adapters, quorum, view, clock, permits, records };
         let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
+        running.until_stopped("disk", follow_disk(config.clone(), shared.adapters.agent().clone()));
         running.confirm_checks(&shared.adapters);
         running.answer_inspections(&config, &shared, link.clone());
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed.clone());

@@ -1,8 +1,13 @@
 //! Starts a member that something else runs, for commands outside the agent.
 
+use std::path::Path;
+
 use super::Config;
+use crate::host::ProcessConfig;
+use crate::host::launch::Launch;
 use crate::member::service::Manager;
 use crate::member::service_commands::{MemberCommands, RunState};
+use crate::profile::GATE_CONFIG;
 
 /// The member of `[adapter.service]`.
 #[derive(Debug)]
@@ -12,6 +17,12 @@ impl Config {
     /// Returns whether a systemd unit runs the member.
     pub fn has_unit(&self) -> bool {
         matches!(self.remains().manager, Some(Manager::Unit(_)))
+    }
+
+    /// Returns the command of the member's unit, if it has one that can be read and has no gate in it.
+    pub async fn ungated_unit_command(&self) -> Option<Launch> {
+        let Manager::Unit(unit) = self.remains().manager? else { return None };
+        Box::pin(unit.command()).await.ok().filter(|command| command.behind_gate().is_none())
     }
 
     /// Starts the member's unit, if it has one, and returns whether it was running already.
@@ -53,4 +64,17 @@ impl MemberService {
     pub async fn start(&self) -> Result<(), String> {
         self.0.start().await
     }
+}
+
+/// Returns the command of `process`. Without a working directory of its own, a gate that `init` has written
+/// finds its configuration in `base`, wherever the agent runs.
+pub(super) fn anchored_command(process: &ProcessConfig, base: &Path) -> Vec<String> {
+    let mut command = process.command.clone();
+    if let [_, gate, option, ..] = command.as_mut_slice()
+        && (gate.as_str(), option.as_str(), &process.directory) == ("gate", GATE_CONFIG, &None)
+        && let Ok(file) = std::path::absolute(base.join("agent.toml"))
+    {
+        *option = format!("--config={}", file.display());
+    }
+    command
 }

@@ -1,5 +1,5 @@
-//! The gate's client for the agent's socket. It runs on its own thread, so a hung agent delays the
-//! gate by at most five seconds.
+//! The gate's client for the agent's socket. It runs on its own thread, so a hung agent delays a
+//! decision by at most five seconds.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -14,7 +14,7 @@ use quorate_proto::pb::v1::HostReport;
 
 use thiserror::Error;
 
-use super::disk::DiskReport;
+use super::disk::{DiskReport, READ_STOPPED_MAX};
 use super::hold_requests::Progress;
 use super::judge::Who;
 use super::loss::HeldBack;
@@ -69,15 +69,16 @@ impl Agent {
     }
 }
 
-/// Asks the agent to read the disk. Returns `None` if it does not know this request.
-pub(super) fn ask_disk(data_dir: &Path) -> io::Result<Option<DiskReport>> {
-    let answer = Agent::begin(data_dir, Question::Disk)?.1;
-    Ok(if let Answer::Disk { report } = answer { Some(report) } else { None })
-}
-
-/// Asks the agent to run the reader that may write. The next [`ask_disk`] shows whether it has.
-pub(super) fn ask_to_open_disk(data_dir: &Path) {
-    drop(Agent::begin(data_dir, Question::OpenDisk));
+/// Asks the agent to read the disk, also with the reader that may write if it `opens`. This call blocks
+/// for as long as the reading takes. An earlier release's report is an error, like no answer.
+pub(super) fn ask_disk(data_dir: &Path, opens: bool) -> io::Result<DiskReport> {
+    let directory = fs::File::open(data_dir)?;
+    let stream = UnixStream::connect(short_path(&directory))?;
+    stream.set_read_timeout(Some(READ_STOPPED_MAX * 2))?;
+    let question = if opens { Question::OpenDisk } else { Question::Disk };
+    let answer = Agent { stream: BufReader::new(stream) }.say(&question)?;
+    let Answer::Disk { report } = answer else { return Err(io::ErrorKind::InvalidData.into()) };
+    Ok(report)
 }
 
 /// Asks the agent whether `touch` must be held back.

@@ -20,8 +20,9 @@ use quorate_attest::watch::HostMode;
 use quorate_proto::boot_wait::WaitStatus;
 
 use super::ask::Agent;
-use super::disk::DiskGuard;
-use super::judge::{Who, judge_alone, judge_start};
+use super::disk::{DiskGuard, DiskReport};
+use super::forecast::Planned;
+use super::judge::{Who, judge_alone, judge_start, not_dead};
 use super::loss::{self, HeldBack};
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
@@ -35,12 +36,11 @@ use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::launch::Launch;
+use crate::host::own_disk::OwnDisk;
 use crate::host::{GateConfig, Place, arming, returning};
 use crate::log::trust::{Anchor, View};
+use crate::reading::MemberMemory;
 use crate::systems::system_file::{self, FileStart};
-
-/// The most requests of one decision to open the disk. After them it counts as unread.
-const OPENINGS_MAX: u32 = 2;
 
 /// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,7 @@ impl Gate {
         }
     }
 
-    /// Says that `launch` follows an open gate. Only then may the disk be read in a way that writes.
+    /// Says that `launch` follows an open gate.
     #[must_use]
     pub fn before(mut self, launch: Launch) -> Self {
         self.disk.launch = Some(launch.behind_gate().unwrap_or(launch));
@@ -251,19 +251,52 @@ impl Gate {
     /// # Errors
     /// [`Refusal`]: nothing is to be started.
     pub fn decide(&self, means: Means<'_>) -> Result<Allowed, Refusal> {
-        let mut openings = if self.disk.launch.is_some() { OPENINGS_MAX } else { 0 };
         loop {
-            if let Some(allowed) = self.decide_locked(means, openings > 0)? {
+            self.disk.check_idle()?;
+            if let Some(allowed) = self.decide_locked(means)? {
                 return Ok(allowed);
             }
             self.disk.open();
-            openings -= 1;
         }
     }
 
-    /// Decides under the lock of starts. Returns `None` if the start is due, and the agent `may_open`
-    /// the disk and has yet to. It needs that lock to do so.
-    fn decide_locked(&self, means: Means<'_>, may_open: bool) -> Result<Option<Allowed>, Refusal> {
+    /// Notes that the member starts now, which uses up root's acceptance of its disk.
+    ///
+    /// # Errors
+    /// The acceptance cannot be removed, and would cover another start.
+    pub fn note_start(&self) -> Result<(), Refusal> {
+        self.disk.spend_acceptance().map_err(|source| Refusal::Place { source })
+    }
+
+    /// Applies the rules that will still hold at a `planned` start, and changes nothing.
+    pub(super) fn foresee(
+        &self,
+        planned: Planned,
+        report: Option<&DiskReport>,
+    ) -> Result<(), Refusal> {
+        let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
+        place.check_whole().map_err(|source| Refusal::Place { source })?;
+        let Ok(known) = self.known(LogTime::MAX) else { return Ok(()) };
+        let log = known.view.history();
+        if self.standing(log)? == KeyStanding::Replaced {
+            return Err(Refusal::Replaced { member: self.who.member.clone() });
+        }
+        if planned == Planned::Restart {
+            self.not_held(None)?;
+        }
+        // A readmission gives the member a new disk, and a second choice lifts its tombstone.
+        let cluster = log.and_then(|log| log.cluster(&self.who.cluster)).filter(|cluster| {
+            let is_dead = cluster.standing.dead_members.contains_key(&self.who.member);
+            planned == Planned::Restart || planned != Planned::Rejoin && !is_dead
+        });
+        cluster.map_or(Ok(()), |cluster| not_dead(&self.who, &known, cluster, &place))?;
+        let disk = (&place, self.readmission(&known.view));
+        report.map_or(Ok(()), |report| self.disk.foresee(report, disk))
+    }
+
+    /// Decides under the lock of starts. Returns `None` if the start is due, and only the reader that may
+    /// write can identify the disk. That reader needs the lock.
+    fn decide_locked(&self, means: Means<'_>) -> Result<Option<Allowed>, Refusal> {
         // Before anything is looked at, so that a hold that is not seen here waits for this start.
         let starting = match held::starting(&self.data_dir) {
             Ok(starting) => Some(starting),
@@ -282,7 +315,7 @@ impl Gate {
         if standing == KeyStanding::Replaced {
             return Err(Refusal::Replaced { member: self.who.member.clone() });
         }
-        self.not_held(&asked)?;
+        self.not_held(asked.as_ref().ok().map(|(_, answer)| answer))?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
         let start = match asked {
@@ -325,17 +358,14 @@ impl Gate {
             Start::Ordinary => self.unless_unsettled(authorization, &view, &place)?,
             Start::Alone(_) => authorization,
         };
-        if start == Start::Ordinary
-            && let Some(report) = self.disk.read(has_agent)
-        {
-            if report.needs_opening && may_open {
+        let readmission = self.readmission(&view);
+        if start == Start::Ordinary {
+            let report = self.disk.read(has_agent);
+            if report.needs_opening {
                 return Ok(None);
             }
             warnings
-                .extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Refusal::Data)?);
-        }
-        let readmission = self.readmission(&view);
-        if start == Start::Ordinary {
+                .extend(self.disk.judge(report, (&place, readmission), || self.is_slot_taken())?);
             self.check_start_loss()?;
         }
         match place.mark(readmission) {
@@ -345,6 +375,11 @@ impl Gate {
             Err(source) => warnings.push(format!("cannot mark the data directory: {source}")),
         }
         let marked = Place::look(&self.place).ok();
+        if let Some(Ok(disk)) = marked.as_ref().map(|place| OwnDisk::of(place, readmission))
+            && let Err(why) = OwnDisk::store(&self.data_dir, disk)
+        {
+            warnings.push(format!("cannot record the member's disk: {why}"));
+        }
         if let Some((authorization, outdated)) = authorization {
             warnings.push(
                 self.offline.spend(&authorization).map_err(|why| outdated.refusal(vec![why]))?,
@@ -486,12 +521,12 @@ impl Gate {
     }
 
     /// Neither the agent nor what it left says that a person keeps the member stopped.
-    fn not_held(&self, asked: &io::Result<(Agent, Answer)>) -> Result<(), Refusal> {
+    fn not_held(&self, answer: Option<&Answer>) -> Result<(), Refusal> {
         let refused = |hold: Option<Hold>| Refusal::Held {
             member: self.who.member.clone(),
             hold: hold.map(Box::new),
         };
-        if let Ok((_, Answer::Held { hold })) = asked {
+        if let Some(Answer::Held { hold }) = answer {
             return Err(refused(Hold::parse(hold)));
         }
         match held::read(&self.data_dir) {
@@ -544,7 +579,8 @@ impl Gate {
     pub(crate) fn known(&self, now: LogTime) -> Result<Known, NotKnown> {
         let path = GateState::path(&self.data_dir);
         let state = GateState::read(&path, &self.who.cluster, &self.who.member)?;
-        state.verify(&path, Anchor::of(&self.charter), now)
+        let era = MemberMemory::load(&self.data_dir).unwrap_or_default().known().era();
+        Ok(Known { era, ..state.verify(&path, Anchor::of(&self.charter), now)? })
     }
 
     fn readmission<'a>(&self, view: &'a View) -> Option<&'a Readmitted> {

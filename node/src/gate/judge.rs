@@ -6,16 +6,16 @@ use quorate_attest::certificate::{
 use quorate_attest::charter::{Charter, Gate};
 use quorate_attest::declaration::Declaration;
 use quorate_attest::head::HeadRefused;
-use quorate_attest::history::{ClusterHistory, History};
+use quorate_attest::history::{ClusterHistory, History, Readmitted};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proof::ProofRefused;
+use quorate_attest::reading::data::Era;
 
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown};
-use crate::host::disk_identity::digest_of;
 use crate::host::{Contents, Place};
 use crate::log::trust::{DecisionStatus, View};
 
@@ -84,8 +84,8 @@ fn by_charter(charter: &Charter, who: &Who, why: Refusal) -> Result<Option<Warni
     }
 }
 
-/// Neither the name nor the disk is dead, and a re-admitted member starts where it was re-admitted.
-fn not_dead(
+/// Neither the name nor the disk is dead, and a re-admitted member begins where it was re-admitted.
+pub(super) fn not_dead(
     who: &Who,
     known: &Known,
     cluster: &ClusterHistory,
@@ -109,6 +109,13 @@ fn not_dead(
         return Err(Refusal::DeadIdentity { cluster, identity, decision });
     }
     let Some(readmitted) = standing.readmitted.get(&who.member) else { return Ok(()) };
+    // Once the member has rejoined, its data may move, and a reading identifies a copy without the marker.
+    // Another marker is that of a disk from before the readmission.
+    let is_marked = place.is_marked_under(readmitted);
+    if known.era >= Era::from(readmitted.token) && !mutant::is("rejoined-copy-refused") {
+        let is_old = place.identity().is_some() && !is_marked;
+        return if is_old { Err(not_readmitted_disk(&who.member, readmitted)) } else { Ok(()) };
+    }
     let readmission = &readmitted.place;
     let elsewhere = |what, wanted: &str, found: &str| Refusal::NotReadmittedHere {
         member: who.member.clone(),
@@ -122,7 +129,7 @@ fn not_dead(
     let wanted = readmission.directory.as_str();
     let directory = place.directory.as_ref().map(|directory| directory.display().to_string());
     match directory {
-        Some(_) if place.is_at(wanted) => {}
+        Some(_) if is_marked || place.is_at(wanted) => {}
         Some(directory) => return Err(elsewhere("directory", wanted, &directory)),
         None => return Err(elsewhere("directory", wanted, "not named by [gate] directory")),
     }
@@ -133,12 +140,20 @@ fn not_dead(
             Err(Refusal::Unclaimed { member: who.member.clone(), token: readmitted.token })
         }
         Contents::Empty => Ok(()),
-        Contents::Marked { readmission: Some(named), .. } if *named == digest_of(readmitted) => {
-            Ok(())
-        }
+        Contents::Marked { .. } if is_marked => Ok(()),
         Contents::Marked { .. } | Contents::Unmarked { .. } | Contents::NotNamed => {
-            Err(elsewhere("empty directory", wanted, "not empty, with what was there before"))
+            Err(not_readmitted_disk(&who.member, readmitted))
         }
+    }
+}
+
+/// Returns the refusal of a disk that may be from before the member's readmission.
+pub(super) fn not_readmitted_disk(member: &MemberId, readmitted: &Readmitted) -> Refusal {
+    Refusal::NotReadmittedHere {
+        member: member.clone(),
+        what: "empty directory",
+        wanted: readmitted.place.directory.as_str().to_owned(),
+        found: "not empty, with what was there before".to_owned(),
     }
 }
 

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::arming::{check_limits, participation};
-use super::disk::{open_for_gate, read_for_gate, read_stopped};
+use super::disk::{Depth, read_for_gate, read_stopped};
 use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
 use super::loss::ask_in_agent;
@@ -289,12 +289,7 @@ async fn converse(
     match tokio::time::timeout(CONVERSATION, talk(stream, &place, &flush)).await {
         Ok(Ok(None)) | Err(_) => Ok(()),
         Ok(Ok(Some((question, mut write)))) => {
-            let checked = if question == Question::Limits {
-                check_limits(&place.adapters).await
-            } else {
-                Box::pin(read_stopped(&place.adapters, &place.context.who.cluster)).await
-            };
-            let answer = checked.map_or_else(|why| Answer::Failed { why }, |()| Answer::Ordinary);
+            let answer = Box::pin(answer_slowly(&question, &place)).await;
             let _gone = send(&mut write, &answer).await;
             Ok(())
         }
@@ -304,6 +299,20 @@ async fn converse(
         }
         Ok(Err(Disconnect::Halt(halt))) => Err(halt),
     }
+}
+
+/// Answers a question that may outlast a conversation.
+async fn answer_slowly(question: &Question, place: &Place) -> Answer {
+    let (adapters, cluster) = (&place.adapters, &place.context.who.cluster);
+    let answered = if *question == Question::Limits {
+        check_limits(adapters).await.map(|()| Answer::Ordinary)
+    } else if *question == Question::ReadStopped {
+        Box::pin(read_stopped(adapters, cluster)).await.map(|()| Answer::Ordinary)
+    } else {
+        let depth = if *question == Question::OpenDisk { Depth::Open } else { Depth::Look };
+        read_for_gate(adapters, cluster, depth).await.map(|report| Answer::Disk { report })
+    };
+    answered.unwrap_or_else(|why| Answer::Failed { why })
 }
 
 /// The reason why a connection ended early.
@@ -347,16 +356,12 @@ async fn talk(
             Ok(Question::Start { cluster, member }) => {
                 start(context, flush, &cluster, &member).await?
             }
-            Ok(Question::Disk) => {
-                let read = Box::pin(read_for_gate(&place.adapters, &context.who.cluster)).await;
-                // A gate that gets no answer reads the disk itself.
-                Answer::Disk { report: read.map_err(io::Error::other)? }
-            }
-            Ok(Question::OpenDisk) => {
-                open_for_gate(&place.adapters).await;
-                Answer::Ordinary
-            }
-            Ok(slow @ (Question::ReadStopped | Question::Limits)) => {
+            Ok(
+                slow @ (Question::Disk
+                | Question::OpenDisk
+                | Question::ReadStopped
+                | Question::Limits),
+            ) => {
                 return Ok(Some((slow, write)));
             }
             Ok(Question::Participates) => participation(&place.adapters, &context.who.member),

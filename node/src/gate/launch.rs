@@ -130,3 +130,20 @@ pub fn join_only(config: &Config, mut launch: Launch) -> Result<Launch, Refusal>
     }
     Ok(launch)
 }
+
+/// Applies that rule to a start that the gate cannot change, as from `ExecCondition=`.
+///
+/// # Errors
+/// [`Refusal::WouldBootstrap`] if the start would join only with settings that the gate adds.
+pub fn check_unchanged_start(config: &Config, launch: &Launch) -> Result<(), Refusal> {
+    let joining = join_only(config, launch.clone())?;
+    let Some(directory) = &config.gate.directory else { return Ok(()) };
+    let founds = |launch: &Launch| {
+        checks(config).any(|(check, _)| matches!(check.founding(launch, directory), Ok(Some(_))))
+    };
+    if founds(launch) && !founds(&joining) {
+        let why = "its unit's command would found a cluster, and only a gate in ExecStart= can change that";
+        return Err(Refusal::WouldBootstrap { member: config.member.clone(), why: why.to_owned() });
+    }
+    Ok(())
+}

@@ -4,8 +4,8 @@
 //!
 //! * Normally, unless its name or disk is declared dead. This needs a head of bounded age, or a
 //!   charter that lets the cluster's gates fail open. Under rules version 2, peer statements or the
-//!   operators' permit can replace that head (`offline`). Its data must not be known to be emptied,
-//!   rolled back or foreign (`disk`).
+//!   operators' permit can replace that head (`offline`). Its disk must be identified, and not be
+//!   emptied, rolled back or foreign (`disk`).
 //! * As a single-node cluster ("alone"): once, while the agent executes the declaration that names
 //!   this member as the survivor. This always fails closed.
 //!
@@ -17,6 +17,7 @@ mod arming;
 mod ask;
 mod decide;
 pub(crate) mod disk;
+mod forecast;
 pub mod grounds;
 mod hold_requests;
 mod hosts;
@@ -36,11 +37,13 @@ pub use self::arming::{ask_limits, ask_participation, ask_to_read_stopped};
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
 pub use self::decide::{Allowed, Gate, Means, Start};
+pub use self::disk::{ACCEPTED_FOR, ACCEPTED_LOG, accept_disk, read_disk_for_root};
 pub use self::disk::{Awaited, WrongData, refuses_restart};
+pub use self::forecast::forecast_start;
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
 pub use self::keeper::{Gatekeeper, GatekeeperContext};
-pub use self::launch::{alone_launch, check_not_alone, join_only};
+pub use self::launch::{alone_launch, check_not_alone, check_unchanged_start, join_only};
 pub use self::loss::HeldBack;
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};

@@ -147,7 +147,7 @@ pub enum Refusal {
          not settled what it lost, such as {difference}"
     )]
     Unsettled { member: MemberId, peer: MemberId, difference: String },
-    /// The disk is emptied, rolled back or foreign. No permit lifts this (*known-data*).
+    /// The disk is emptied, rolled back, foreign or unidentified. No permit lifts this (*known-data*).
     #[error("{0}")]
     Data(WrongData),
 }

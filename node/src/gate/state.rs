@@ -11,6 +11,7 @@ use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
+use quorate_attest::reading::data::Era;
 use quorate_platform::file;
 use thiserror::Error;
 
@@ -83,6 +84,8 @@ pub struct Known {
     pub dead_since: Option<LogTime>,
     /// Whether the coordinators have answered since this host booted.
     pub is_heard: bool,
+    /// The newest decision on the member's data after which it has participated on this host.
+    pub era: Era,
 }
 
 /// Returns the format in the first line, if a newer program wrote the file.
@@ -188,6 +191,6 @@ impl GateState {
             }
         }
         let is_heard = self.heard.is_some() && self.heard == Boot::current();
-        Ok(Known { view, dead_since: self.dead_since, is_heard })
+        Ok(Known { view, dead_since: self.dead_since, is_heard, era: Era::default() })
     }
 }

@@ -12,7 +12,7 @@
 //! gate   {"ask":"disk"}                                        before a normal start
 //! agent  {"answer":"disk","report":{…}}
 //! gate   {"ask":"open-disk"}                                   run the reader that may write
-//! agent  {"answer":"ordinary"}
+//! agent  {"answer":"disk","report":{…}}
 //! gate   {"ask":"loss","touch":"start"}                        also `stop` and `restart`
 //! agent  {"answer":"loss","refusal":null}
 //! person {"ask":"hold","reason":"…"}  {"ask":"release"}  {"ask":"standing"}
@@ -50,9 +50,9 @@ pub(super) enum Question {
         cluster: String,
         member: String,
     },
-    /// Read and classify the disk.
+    /// Read and classify the disk. The answer may outlast a conversation.
     Disk,
-    /// Run the reader that may write. The gate has released its lock.
+    /// Do the same with the reader that may write. The gate has released its lock.
     OpenDisk,
     /// Read the stopped member's disk as for a declaration. The answer may outlast a conversation.
     ReadStopped,

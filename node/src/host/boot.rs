@@ -21,7 +21,7 @@ impl Boot {
         (!id.is_empty()).then(|| Self(id.to_owned()))
     }
 
-    pub(super) fn as_str(&self) -> &str {
+    pub(crate) fn as_str(&self) -> &str {
         &self.0
     }
 }

@@ -178,6 +178,17 @@ impl Place {
         matches!(self.contents, Contents::Marked { readmission: Some(_), .. })
     }
 
+    /// Checks whether the directory was marked under this `readmission`.
+    pub(crate) fn is_marked_under(&self, readmission: &Readmitted) -> bool {
+        let named = Some(digest_of(readmission));
+        matches!(self.contents, Contents::Marked { readmission, .. } if readmission == named)
+    }
+
+    /// Checks whether the directory holds something, but no marker.
+    pub(crate) const fn is_unmarked(&self) -> bool {
+        matches!(self.contents, Contents::Unmarked { .. })
+    }
+
     /// Lists the directory's entries other than Quorate's own files and an empty `lost+found`. There
     /// are none after `rm -r DIRECTORY/*`, which leaves the marker behind.
     pub(crate) fn data(&self) -> io::Result<Vec<OsString>> {

@@ -16,6 +16,8 @@ use super::hold::Hold;
 
 /// More than a hold's text has.
 const BYTES_MAX: u64 = 16 << 10;
+/// The file that is locked while a reader runs the member's program on its data.
+const READING_LOCK: &str = "reading.lock";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HeldFile {
@@ -55,8 +57,11 @@ pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
 }
 
 fn lock_file(data_dir: &Path) -> io::Result<File> {
-    let path = lock_path(data_dir);
-    match quorate_platform::file::create_private(&path) {
+    open_lock(&lock_path(data_dir))
+}
+
+fn open_lock(path: &Path) -> io::Result<File> {
+    match quorate_platform::file::create_private(path) {
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
             fs::OpenOptions::new().write(true).open(path)
         }
@@ -88,4 +93,17 @@ pub(crate) fn exclude_starts(data_dir: &Path) -> io::Result<Option<File>> {
         Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(failure)) => Err(failure),
     }
+}
+
+/// Says, while the result lives, that a reader runs the member's program. The caller excludes starts.
+pub(crate) fn reading(data_dir: &Path) -> io::Result<File> {
+    let file = open_lock(&data_dir.join(READING_LOCK))?;
+    file.lock()?;
+    Ok(file)
+}
+
+/// Returns whether such a reader runs, in any process.
+pub(crate) fn is_being_read(data_dir: &Path) -> bool {
+    File::open(data_dir.join(READING_LOCK))
+        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }

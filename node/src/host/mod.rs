@@ -18,6 +18,7 @@ pub mod launch;
 pub(crate) mod locks;
 pub(crate) mod orphan;
 pub(crate) mod other_data;
+pub(crate) mod own_disk;
 pub(crate) mod patience;
 pub(crate) mod procfs;
 pub(crate) mod program;

@@ -348,16 +348,24 @@ impl Supervisor {
 
     /// Starts the process in a group of its own and writes the pid file. Children that a crashed
     /// predecessor left behind are stopped first, because they may hold its ports and locks.
+    /// If the member runs already, that process is returned.
     pub async fn start(&self) -> Result<Running, SupervisorError> {
+        Ok(self.start_unless_running().await?.0)
+    }
+
+    /// Does the same, and also returns whether this call has started the process.
+    pub async fn start_unless_running(&self) -> Result<(Running, bool), SupervisorError> {
         let program = self.config.command.first().ok_or(SupervisorError::NoCommand)?;
         let parent = Parent::ready().await;
+        let path = &self.config.pid_file;
+        let _turn = pid_file::take_turn(path).await;
         if self.find().is_none() {
             self.terminate(None, &[Signal::TERM], Duration::MAX).await?;
         }
-        let path = &self.config.pid_file;
-        if self.find().is_none() {
-            pid_file::give_back(path);
+        if let Some(running) = self.find() {
+            return Ok((running, false));
         }
+        pid_file::give_back(path);
         // If the parent starts nothing, this process tries too, and so learns the cause.
         let Launched { running, pid_file } = match parent.and_then(|parent| parent.launch(self)) {
             Some(launched) => launched,
@@ -367,7 +375,7 @@ impl Supervisor {
             }
         };
         pid_file.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
-        Ok(running)
+        Ok((running, true))
     }
 
     /// Prepares the start command. This opens the log file, and so waits for its disk.

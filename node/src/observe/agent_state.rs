@@ -70,6 +70,10 @@ impl AgentState {
         self.config_file.get_or_init(|| file.to_owned());
     }
 
+    pub(crate) fn config_file(&self) -> Option<&Path> {
+        self.config_file.get().map(PathBuf::as_path)
+    }
+
     /// Returns this host's present mode, which changes while the agent runs.
     pub(crate) fn host_mode(&self) -> HostMode {
         self.config_file.get().map_or(HostMode::Armed, |file| arming::read(file))

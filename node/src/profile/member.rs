@@ -7,6 +7,9 @@ use quorate_attest::id::MemberId;
 
 use super::{Device, FlagError, Flags, HostPort};
 
+/// The option by which a generated gate names the configuration of its agent.
+pub(crate) const GATE_CONFIG: &str = "--config=agent.toml";
+
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
@@ -192,13 +195,7 @@ impl SystemMember {
         command: &[String],
         start: Duration,
     ) -> String {
-        let mut words = Vec::new();
-        if command.get(1).is_none_or(|word| word != "gate") {
-            words.extend([&self.gate_program, "gate", "--config=agent.toml"].map(str::to_owned));
-            words.extend(alone_argument.map(|argument| format!("--alone-argument={argument}")));
-            words.push("--".to_owned());
-        }
-        words.extend_from_slice(command);
+        let words = behind_gate(&self.gate_program, alone_argument, command);
         let mut table = String::from(
             "\n# The start command, behind the gate. It runs in this folder, without a shell.\n\
              [member_process]\ncommand = [\n",
@@ -217,6 +214,31 @@ impl SystemMember {
     pub(crate) fn gate_table(&self) -> String {
         format!("\n[gate]\ndirectory = {}\n", quoted(&self.data_dir))
     }
+}
+
+/// Puts the gate `program` in front of `command`, unless that has one.
+fn behind_gate(program: &str, alone_argument: Option<&str>, command: &[String]) -> Vec<String> {
+    let mut words = Vec::new();
+    if command.get(1).is_none_or(|word| word != "gate") {
+        words.extend([program, "gate", GATE_CONFIG].map(str::to_owned));
+        words.extend(alone_argument.map(|argument| format!("--alone-argument={argument}")));
+        words.push("--".to_owned());
+    }
+    words.extend_from_slice(command);
+    words
+}
+
+/// Returns the `command` of a member that has no template, behind its gate.
+///
+/// # Errors
+/// `--gate-program` is not a usable path.
+pub fn gated_command(
+    flags: &Flags,
+    member: &MemberId,
+    command: &[String],
+) -> Result<Vec<String>, FlagError> {
+    let program = flags.path("--gate-program", member)?.unwrap_or_else(own_program);
+    Ok(behind_gate(&program, None, command))
 }
 
 /// Resolves the flags that all systems share for one member.

@@ -22,8 +22,9 @@ pub use self::address::{HostPort, parse_host};
 pub use self::chain_recipe::ChainRecipe;
 pub use self::fence::Device;
 pub use self::flags::{FlagError, Flags};
+pub use self::member::gated_command;
 pub use self::member::{Access, Auth, BackupStore, Identity, Start, SystemMember, Validator};
-pub(crate) use self::member::{quoted, url};
+pub(crate) use self::member::{GATE_CONFIG, quoted, url};
 pub(crate) use self::start::{AloneSetting, Founding, JoinRefused, StartCheck};
 pub(crate) use self::template::SYSTEM_FILE;
 pub(crate) use self::template::reserve;
@@ -98,6 +99,12 @@ pub struct Profile {
 }
 
 impl Profile {
+    /// Returns whether the gate knows this system's start command.
+    #[must_use]
+    pub const fn has_start_check(&self) -> bool {
+        self.start.is_some()
+    }
+
     /// Returns only the evidence in a whole answer of the system's RPC, and the number of its pieces.
     /// It is `None` for a system whose answers hold no evidence.
     pub fn evidence_in(&self, answer: &[u8]) -> Option<Result<(Vec<u8>, usize), String>> {

@@ -16,6 +16,7 @@ pub mod system_file;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use crate::host::launch::Launch;
 use crate::profile::{Declaration, Profile};
 
 static PROFILES: LazyLock<Vec<Profile>> = LazyLock::new(|| {
@@ -43,6 +44,11 @@ pub fn profiles() -> impl Iterator<Item = &'static Profile> {
 /// Returns the profile of the system that the named adapter acts on.
 pub fn profile(adapter: &str) -> Option<&'static Profile> {
     profiles().find(|profile| profile.name == adapter)
+}
+
+/// Returns whether `launch` starts a system whose members hold data that their gate protects.
+pub fn is_gated_system(launch: &Launch) -> bool {
+    profiles().filter_map(|it| it.start.as_deref()).any(|check| check.is_started_by(launch))
 }
 
 /// Returns how the named adapter recovers a dead cluster, if its profile says so.

@@ -149,7 +149,8 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
         log.show(&mut dead, *source, &world);
     }
     let view = dead.view();
-    let known = Known { is_heard: view.is_heard(), view, dead_since: None };
+    let known =
+        Known { is_heard: view.is_heard(), view, dead_since: None, era: Default::default() };
     let place = Place::look(&GateConfig::default()).expect("a host");
     match judge_start(&who("n2"), Ok(&known), &world.charter.statement, &place, world.now) {
         Ok(_) => Err("one-writer: n2 starts beside a survivor that has not waited"),

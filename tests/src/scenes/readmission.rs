@@ -4,18 +4,22 @@
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
+use quorate_attest::number::FencingToken;
+use quorate_attest::reading::data::Era;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
 use quorate_node::config::Config;
-use quorate_node::gate::{Gate, Means, join_only};
-use quorate_node::host::GateConfig;
+use quorate_node::gate::{Gate, Means, accept_disk, forecast_start, join_only};
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
+use quorate_node::host::{GateConfig, Place};
 use quorate_node::systems::etcd::settings::EtcdSettings;
 
 use super::checks::TABLES;
 use super::gates::{declare, learn};
+use super::readers::write;
 use super::replicas::Replicas;
+use super::wrong_data::decide;
 use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
@@ -88,9 +92,54 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     }
     let stays_alone = survivor_stays_alone(&replicas);
     let mut violations = replicas.checkers.verdict();
+    violations.extend(moves_its_data(&replicas, &gate, decision.token()));
     if stays_alone {
         violations
             .push("one-survivor: the survivor starts alone beside a readmitted member".to_owned());
+    }
+    violations
+}
+
+/// The member has rejoined under `token`. Its data then moves to other directories without the marker, and
+/// so does a disk from before. Returns the violations.
+fn moves_its_data(replicas: &Replicas, gate: &GateConfig, token: FencingToken) -> Vec<String> {
+    const MEMORY: &str = include_str!("../../fixtures/reading-state-2/reading.state");
+    const PROCESS: &str =
+        "[member_process]\ncommand = ['quorate', 'gate', '--', 'store']\npid_file = 'pid'\n";
+    let file = configure(&replicas.genesis, MEMBER).file;
+    let text = std::fs::read_to_string(&file).expect("agent.toml") + PROCESS;
+    write(&file, text.as_bytes());
+    let mut config = Config::load(&file).expect("a configuration");
+    config.gate = GateConfig { identity_files: vec!["id".into()], ..gate.clone() };
+    let Era(incarnation, number) = token.into();
+    let memory = MEMORY.replace("mark 0 0", &format!("mark {incarnation} {number}"));
+    write(&config.data_dir.join("reading.state"), memory.as_bytes());
+
+    let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+    let (now, mut violations) = (replicas.now, Vec::new());
+    for (name, id, is_own) in [
+        ("etcd", "new", true),
+        ("copy", "new", true),
+        ("before", "old", false),
+        ("dead", "old", false),
+    ] {
+        let directory = replicas.genesis.agent_folder(MEMBER).join(name);
+        write(&directory.join("id"), id.as_bytes());
+        config.gate.directory = Some(directory);
+        if name == "dead" {
+            Place::look(&config.gate).and_then(|place| place.mark(None)).expect("a marker");
+            if runtime.block_on(forecast_start(&config)).is_ok() {
+                violations.push("no-harm: a start is planned that the gate refuses".to_owned());
+            }
+        }
+        if !is_own {
+            accept_disk(&config, "in a hurry").expect("it is recorded");
+        }
+        let opens = decide(&Gate::of(&config, Clock::new(move || now)).expect("a gate")).is_ok();
+        if opens != is_own {
+            let guarantee = if is_own { "no-harm" } else { "dead-stays-dead" };
+            violations.push(format!("{guarantee}: the gate misjudges the disk `{name}`"));
+        }
     }
     violations
 }

@@ -1,12 +1,12 @@
-//! A gate without its agent meets the files of an etcd that are intact, gone, older or foreign
+//! A gate without its agent meets the files of an etcd that are intact, gone, older, foreign or unreadable
 //! (*known-data*).
 
 use std::fs;
 
 use quorate_attest::log_time::Span;
-use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
+use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack, Unread};
 use quorate_node::config::Config;
-use quorate_node::gate::{Awaited, Gate, Means, Refusal, join_only};
+use quorate_node::gate::{Awaited, Gate, Means, Refusal, accept_disk, join_only};
 use quorate_node::host::clock::Clock;
 use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
@@ -99,11 +99,17 @@ impl Host {
         if let Some((term, index)) = self.snapshot.take() {
             write(&data.join(format!("member/snap/{term:016x}-{index:016x}.snap")), b"");
         }
+        self.start_again(state, wrong);
+    }
+
+    /// Starts etcd on the files that are there.
+    fn start_again(&mut self, state: &str, wrong: Option<DiskClass>) {
+        let data = self.config.gate.directory.clone().expect("a directory");
         let flag = format!("--data-dir={}", data.display());
         let launch = Launch::new(["etcd", &flag, "--initial-cluster-state", state], [], None);
         let gate = Gate::of(&self.config, self.clock.clone()).expect("a gate").before(launch);
-        let refused = match gate.decide(Means::Ordinary) {
-            Ok(_) => None,
+        let refused = match decide(&gate) {
+            Ok(()) => None,
             Err(Refusal::Data(refused)) => {
                 self.awaited = Some(refused.awaited);
                 Some(refused.class)
@@ -117,6 +123,16 @@ impl Host {
     }
 }
 
+/// Decides on a start as the command does, which waits while a reading runs.
+pub(super) fn decide(gate: &Gate) -> Result<(), Refusal> {
+    loop {
+        match gate.decide(Means::Ordinary) {
+            Err(Refusal::Data(wrong)) if wrong.awaited == Awaited::Reading => {}
+            decided => return decided.and_then(|_| gate.note_start()),
+        }
+    }
+}
+
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
@@ -126,7 +142,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 
     host.remember(4, "");
     for (files, wrong) in [
-        (Some(UNREADABLE), None),
+        (Some(UNREADABLE), Some(Unread)),
         (None, Some(Emptied)),
         (Some(UNREADABLE), Some(Emptied)),
         (Some(KILLED), None),
@@ -168,7 +184,20 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     // No reading finishes, because the gate cannot build the reader.
     let table = host.config.adapter.remove("etcd").expect("a table");
     host.config.adapter.insert("unknown".to_owned(), table);
+    host.start(None, "existing", Some(Unread));
+    host.start(Some(KILLED), "existing", Some(Unread));
+    accept_disk(&host.config, "checked by hand").expect("it is recorded");
+    host.start_again("existing", None);
+    host.start_again("existing", Some(Unread));
+
+    // A system without a reader is identified by the marker of its last start.
+    host.config.adapter.clear();
+    fs::remove_file(host.config.data_dir.join("reading.state")).expect("a memory");
+    host.start_again("existing", None);
+    host.start(Some(KILLED), "existing", Some(Unread));
+    host.start(None, "existing", Some(Unread));
+    // An earlier release has recorded none.
+    drop(fs::remove_file(host.config.data_dir.join("member.disk")));
     host.start(Some(KILLED), "existing", None);
-    host.start(None, "existing", Some(Emptied));
     host.violations
 }

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use quorate_attest::id::{AdapterName, MemberId};
 use quorate_node::adapters::unknown_adapter;
+use quorate_node::host::launch::Launch;
 use quorate_node::playbook::Playbook;
 use quorate_node::probe::Probe;
-use quorate_node::profile::{Flags, Profile, Template};
+use quorate_node::profile::{Flags, Profile, Template, gated_command};
 use quorate_node::systems;
 
 use super::{Addresses, Member, PinnedPlaybook};
@@ -89,6 +90,23 @@ impl ClusterOptions {
     /// Returns whether the members will start behind the gate.
     pub fn has_gate(&self) -> bool {
         self.template().is_some_and(Template::has_gate) && self.missing().is_none()
+            || self.gates_plain_command()
+    }
+
+    /// Returns whether `--command` starts a member with data for which no template writes the gate.
+    fn gates_plain_command(&self) -> bool {
+        let Some(command) = &self.command else { return false };
+        if let Some(template) = self.template() {
+            return template.has_gate() && self.missing().is_some();
+        }
+        let urls = self.members.iter().filter_map(|member| member.url.as_ref());
+        let schemes = urls.chain(&self.probe).filter_map(|url| Some(url.split_once("://")?.0));
+        let has_data = |name: &str| systems::profile(name).is_some_and(Profile::has_start_check);
+        // A scheme for TLS ends with an `s`.
+        let mut names = schemes.flat_map(|it| [it, it.strip_suffix('s').unwrap_or(it)]);
+        has_data(self.adapter.as_str())
+            || names.any(has_data)
+            || systems::is_gated_system(&Launch::new(command.split_whitespace(), [], None))
     }
 
     /// Validates the options, and returns the members.
@@ -138,6 +156,13 @@ impl ClusterOptions {
                     if self.probe.is_empty() {
                         member.probe = probe;
                     }
+                }
+            }
+            _ if self.gates_plain_command()
+                && self.flags.names().all(|flag| flag == "--gate-program") =>
+            {
+                for member in &mut members {
+                    member.command = gated_command(&self.flags, &member.name, &member.command)?;
                 }
             }
             (_, why) if self.flags.names().next().is_some() && shared.is_none() => {

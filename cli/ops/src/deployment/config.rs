@@ -174,6 +174,10 @@ pub(crate) fn agent_among(
             quoted(&own.pid_file.to_string_lossy()),
             patience.stable_ms,
         );
+        // A gate says there why it waits.
+        if own.command.get(1).is_some_and(|word| word == "gate") {
+            line(&mut file, "log_file", "data/member.log");
+        }
     }
     if let Some(url) = &own.ban_list {
         let _ = write!(file, "\n[adapter.ban-list]\nurl = {}\n", quoted(url));

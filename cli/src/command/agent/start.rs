@@ -12,7 +12,7 @@ use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;
 
-use crate::command::gate::wait::{ROUND, Waiter, patience_with};
+use crate::command::gate::wait::{ROUND, Waiter, patience_with, waiting_for};
 use crate::command::{gate, hosts, permit};
 use crate::env::Env;
 use crate::exit::CommandResult;
@@ -105,7 +105,8 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     }
     let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
     let log = log.map(permit::GateLog::from_now);
-    supervisor.start().await.map_err(|error| failed(error.to_string()))?;
+    let started = supervisor.start_unless_running().await;
+    let (_, is_new) = started.map_err(|error| failed(error.to_string()))?;
     tokio::time::sleep(WATCHED).await;
     // A member that daemonizes has another id by now.
     let running =
@@ -113,7 +114,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     if let Some(log) = log {
         env.printer.say_lines(log.request().await);
     }
-    env.succeed(&StartView { member, pid: Some(running.pid), already_running: false })
+    env.succeed(&StartView { member, pid: Some(running.pid), already_running: !is_new })
 }
 
 /// Starts the member's systemd unit.
@@ -208,7 +209,7 @@ async fn await_gate<F: Future<Output = bool>>(
         if let Refusal::Data(wrong) = &refusal
             && data_refused.get_or_insert_with(Instant::now).elapsed() < patience_with(wrong)
         {
-            waiter.report_if_lasting(format!("waiting: {wrong}"));
+            waiter.report_if_lasting(waiting_for(wrong, config));
             tokio::time::sleep(ROUND).await;
             continue;
         }

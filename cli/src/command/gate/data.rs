@@ -1,6 +1,7 @@
 //! The words and the next steps of a gate that refuses its member's data.
 
 use quorate_attest::reading::data::DiskClass;
+use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, WrongData};
 use quorate_node::systems;
@@ -21,6 +22,8 @@ pub(super) fn next_step(wrong: &WrongData, config: &Config) -> String {
     let rejoins = systems::declarations(&config.adapter).any(|it| it.rejoins);
     let other = match wrong.awaited {
         Awaited::Outcome => return "see `quorate action current`".to_owned(),
+        Awaited::Reading if wrong.class != DiskClass::Unread => return "wait".to_owned(),
+        Awaited::Reading | Awaited::Identity => return unidentified(wrong, rejoins, config),
         Awaited::Cluster if rejoins => format!(
             "keep its agent running and start the other members; if they already take writes, run `{}`",
             rejoin(config)
@@ -36,4 +39,18 @@ pub(super) fn next_step(wrong: &WrongData, config: &Config) -> String {
         "To go on with this data instead"
     };
     format!("mount its own volume, or {other}. {last}, see {MANUAL}")
+}
+
+fn unidentified(wrong: &WrongData, rejoins: bool, config: &Config) -> String {
+    let first = if wrong.awaited == Awaited::Reading {
+        "wait".to_owned()
+    } else if rejoins {
+        format!("mount its own volume, or run `{}`", rejoin(config))
+    } else {
+        "mount its own volume".to_owned()
+    };
+    let accept = shell::quorate("agent accept-disk")
+        .option("--config", config.file.display())
+        .option("--reason", "checked by hand");
+    format!("{first}. If you know that the disk is its own, run as root on this host: {accept}")
 }

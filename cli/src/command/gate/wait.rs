@@ -83,11 +83,14 @@ pub(in crate::command) const fn patience_with(wrong: &WrongData) -> Duration {
     match wrong.awaited {
         Awaited::Cluster if wrong.has_mark => EVIDENCE_WAIT,
         Awaited::Cluster => PATIENCE,
+        // A reading ends by itself, and a failed one is repeated.
+        Awaited::Reading => Duration::MAX,
+        Awaited::Identity => EVIDENCE_WAIT,
         Awaited::Rejoin | Awaited::Vote | Awaited::Outcome => Duration::ZERO,
     }
 }
 
-fn waiting_for(wrong: &WrongData, config: &Config) -> String {
+pub(in crate::command) fn waiting_for(wrong: &WrongData, config: &Config) -> String {
     format!("waiting: {wrong}. Next: {}", data::next_step(wrong, config))
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
-use quorate_attest::remediation::Touch;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_platform::blocking;
 use tokio::sync::watch;
 
@@ -13,8 +13,10 @@ use crate::adapters::Adapters;
 use crate::gate::loss::ask_in_agent;
 use crate::host::volume::Volume;
 use crate::host::{certificate, patience};
+use crate::member::service::Manager;
 use crate::observe::own_health::OwnRead;
 use crate::probe::Probe;
+use crate::systems;
 
 /// The pause between two searches. One may start programs and connect to peers.
 const SEARCH_EVERY: Duration = Duration::from_secs(4);
@@ -38,6 +40,8 @@ pub(super) struct Causes {
     pub(super) phase: Phase,
     pub(super) disk: Option<Trouble>,
     pub(super) certificate: Option<Trouble>,
+    /// A start command that has lost its gate.
+    pub(super) ungated: Option<Trouble>,
     /// The system's diagnosis of a running member, or its obstacle to a start.
     pub(super) system: Option<Trouble>,
     /// The system's explanation of a failed start. It is no obstacle to the next one.
@@ -62,7 +66,8 @@ pub(super) async fn search(
         found.send_modify(|it| {
             let system = it.system.take().filter(|_| it.phase == phase);
             let start_failure = it.start_failure.take().filter(|_| phase != Phase::Well);
-            *it = Causes { phase, disk, certificate: it.certificate.take(), system, start_failure };
+            let (certificate, ungated) = (it.certificate.take(), it.ungated.take());
+            *it = Causes { phase, disk, certificate, ungated, system, start_failure };
         });
         let round = async {
             let certificate = patience::timeout(ASK, Box::pin(expired(adapters, probe))).await;
@@ -75,6 +80,8 @@ pub(super) async fn search(
                 let failure = patience::timeout(ASK * 2, reader.explain_failed_start(ASK)).await;
                 found.send_modify(|it| it.start_failure = failure.ok().flatten());
             }
+            let ungated = patience::timeout(ASK, Box::pin(lost_gate(adapters))).await;
+            found.send_modify(|it| it.ungated = ungated.ok().flatten());
             let has_cause = found.borrow().disk.is_some() || found.borrow().certificate.is_some();
             let is_calm = phase == Phase::Well && !has_cause;
             tokio::time::sleep(if is_calm { WELL_EVERY } else { SEARCH_EVERY }).await;
@@ -98,6 +105,19 @@ async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<
             found @ Some(_) => found,
         },
     }
+}
+
+/// Finds a definition that another manager has written anew without the gate, as `kubeadm upgrade` does.
+async fn lost_gate(adapters: &Adapters) -> Option<Trouble> {
+    let needs_gate = adapters.agent().is_armed() && adapters.of(Kind::DeclareDead).is_ok();
+    let service = adapters.remains.service().filter(|_| needs_gate)?;
+    let Manager::Commands(_) = service.manager else { return None };
+    let command = service.command().await.ok()?;
+    if command.behind_gate().is_some() || !systems::is_gated_system(&command) {
+        return None;
+    }
+    let detail = "it starts without its gate, even on wrong data or while it is declared dead";
+    Trouble::new("no-gate", detail, service.gate_advice())
 }
 
 /// Explains a member that cannot be read because one side refuses the other's certificate.

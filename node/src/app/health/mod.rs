@@ -218,6 +218,9 @@ impl HealthWatch {
             let failed_start = failed_start.map(|general| start_failure.unwrap_or(general));
             system.or(disk).or(certificate).or(failed_start).or(closed_rpc)
         };
+        if health.trouble.is_none() && health.condition == MemberCondition::Participating {
+            health.trouble.clone_from(&self.causes.borrow().ungated);
+        }
         health.peers = self.identified(track.peers(reading));
         health.states.clone_from(&agent.chain().borrow().digests);
         Some(health.bounded())

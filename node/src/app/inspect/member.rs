@@ -1,4 +1,4 @@
-//! The checks of the member itself: its disks, its certificates and its system's limits.
+//! The checks of the member itself: its disks, its certificates, its system's limits and its next start.
 
 use std::path::{Path, PathBuf};
 
@@ -8,6 +8,7 @@ use quorate_proto::pb::v1::HostCheck;
 
 use crate::adapters::Adapters;
 use crate::config::Config;
+use crate::gate::forecast_start;
 use crate::host::certificate;
 use crate::host::volume::Volume;
 use crate::member::forensic::share_a_volume;
@@ -30,7 +31,10 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
     let read = read.unwrap_or_else(|why| {
         vec![HostCheck::unknown("member-disk", why.to_string(), "read the agent's log")]
     });
-    [read, limits].concat()
+    let refused = Box::pin(forecast_start(config)).await.err();
+    let fix = "correct that before the member is stopped; see docs/reference/gate.md";
+    let gate = Vec::from_iter(refused.map(|why| HostCheck::failed("gate", why, fix)));
+    [read, limits, gate].concat()
 }
 
 /// Checks the volumes of the data in `directories`, and the member's `certificates`. This call blocks.

@@ -1,34 +1,45 @@
 //! The check of the member's disk before a normal start (*known-data*).
 //!
-//! The agent reads the disk, because a gate may run as root or in the member's container. A gate
-//! reads it only if no agent answers.
+//! The gate opens only on a disk that it has identified: by a reading, or by its own marker if the
+//! system has no reader. The agent reads the disk, because a gate may run as root or in the member's
+//! container. A gate reads it only if no agent answers.
 
+mod accept;
+mod follow;
+mod local;
 mod read;
+mod reader;
 mod report;
 mod restart;
 
-use std::os::unix::fs::MetadataExt as _;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
 
+use quorate_attest::history::Readmitted;
 use quorate_attest::mutant;
-use quorate_attest::reading::data::{DiskClass, Replication, Start};
+use quorate_attest::reading::data::{DiskClass, Start};
 
-pub(super) use self::read::{READ_STOPPED_MAX, open_for_gate, read_for_gate, read_stopped};
+pub use self::accept::{ACCEPTED_FOR, ACCEPTED_LOG, accept_disk};
+pub(crate) use self::follow::follow_disk;
+pub use self::local::read_disk_for_root;
+pub(super) use self::read::{Depth, READ_STOPPED_MAX, read_for_gate, read_stopped};
+use self::reader::Reader;
 pub(super) use self::report::DiskReport;
+use self::report::Sight;
 pub use self::report::{Awaited, WrongData};
 pub use self::restart::refuses_restart;
 pub(crate) use self::restart::{is_restart_futile, restart_condition};
-use super::ask::{AskFailed, ask_disk, ask_standing, ask_to_open_disk, within_time};
+use super::judge::not_readmitted_disk;
 use super::launch::join_only;
+use super::refusal::Refusal;
+use crate::action::{DiskError, Permits};
 use crate::config::Config;
+use crate::host::Place;
 use crate::host::launch::Launch;
-use crate::reading::check_disk;
-use crate::systems::system_file;
+use crate::host::own_disk::OwnDisk;
 
-/// The longest wait for an agent that alone can read the disk. At a boot, the gate may be the quicker one.
-const AGENT_MAX: Duration = Duration::from_secs(10);
-const AGENT_POLL: Duration = Duration::from_millis(100);
+/// The data directory, and the member's newest readmission.
+pub(super) type Disk<'a> = (&'a Place, Option<&'a Readmitted>);
 
 /// One gate's check of its member's disk.
 #[derive(Debug)]
@@ -37,126 +48,150 @@ pub(super) struct DiskGuard {
     /// The start that is due. It has no program if the gate cannot see the command, and is absent if
     /// the gate is only asked.
     pub(super) launch: Option<Launch>,
+    reader: Reader,
     /// Whether this gate has refused the disk while no decision held the slot.
     has_refused: AtomicBool,
-    /// Whether this gate has waited for its agent in vain.
-    has_missed_agent: AtomicBool,
+    /// Whether the agent answered when the disk was last read.
+    has_agent: AtomicBool,
 }
 
 impl DiskGuard {
     pub(super) fn new(config: &Config) -> Self {
-        Self {
-            config: config.clone(),
-            launch: None,
-            has_refused: AtomicBool::new(false),
-            has_missed_agent: AtomicBool::new(false),
-        }
+        let (launch, reader, has_refused, has_agent) = Default::default();
+        Self { config: config.clone(), launch, reader, has_refused, has_agent }
     }
 
-    /// Has the disk read. Returns `None` if there is nothing to compare it with, as under an older agent.
-    pub(super) fn read(&self, has_agent: bool) -> Option<DiskReport> {
-        let Config { data_dir, cluster, .. } = &self.config;
-        let began = Instant::now();
-        let report = if has_agent && let Ok(report) = ask_disk(data_dir) {
-            Some(report?)
-        } else {
-            let known = check_disk(data_dir, cluster, None).known;
-            if !known.has_run() || known.replication == Replication::Unguarded {
-                return None;
-            }
-            self.read_here().map(|report| self.unwatched(report))
-        };
-        Some(match report {
-            Some(report) if began.elapsed() < read::READ_MAX => report,
-            Some(late) => self.unless_empty(late),
-            None => {
-                let remembered = check_disk(data_dir, cluster, None);
-                let report =
-                    DiskReport::of(&remembered, &Err("no agent answered".to_owned().into()));
-                self.unless_empty(self.unwatched(report))
-            }
-        })
-    }
-
-    /// Has the agent run the reader that may write, once that agent answers. This call blocks.
-    pub(super) fn open(&self) {
-        let (data_dir, began) = (&self.config.data_dir, Instant::now());
-        while matches!(ask_standing(data_dir), Err(AskFailed::Silent(_))) {
-            if began.elapsed() >= AGENT_MAX {
-                return self.has_missed_agent.store(true, Ordering::Relaxed);
-            }
-            std::thread::sleep(AGENT_POLL);
+    /// Has the disk read. If that takes longer than a moment, the report says so and the reading goes on.
+    pub(super) fn read(&self, has_agent: bool) -> DiskReport {
+        self.has_agent.store(has_agent, Ordering::Relaxed);
+        let remembered = || DiskReport::remembered(&self.config, DiskError::Pending);
+        if !has_agent && remembered().sight == Sight::Unchecked {
+            return remembered();
         }
-        ask_to_open_disk(data_dir);
-    }
-
-    /// Makes a join wait for the agent, which alone knows whether a start has used up its evidence.
-    /// An unread disk of a system file waits for it briefly.
-    fn unwatched(&self, mut report: DiskReport) -> DiskReport {
-        report.needs_opening |= report.class == DiskClass::Unread
-            && self.config.adapter.contains_key(system_file::NAME)
-            && !self.has_missed_agent.load(Ordering::Relaxed);
-        // A start that would found a cluster gets a more useful refusal.
-        if report.start == Start::Joins
-            && !(report.class == DiskClass::Emptied && self.would_found())
-            && !mutant::is("joins-without-agent")
-        {
-            report.start = Start::Waits;
-        }
+        self.reader.begin(&self.config, Depth::Look, has_agent);
+        let mut report = self.reader.take().unwrap_or_else(remembered);
+        // Only a reading ends a finding.
+        report.needs_opening &= report.start != Start::Allowed || !self.is_accepted();
         report
     }
 
-    fn read_here(&self) -> Option<DiskReport> {
-        // Root must neither run the agent's commands nor leave it files that it cannot read.
-        let user = rustix::process::geteuid().as_raw();
-        let is_owner = std::fs::metadata(&self.config.data_dir).is_ok_and(|it| it.uid() == user);
-        if !is_owner || mutant::is("gate-reads-only-by-agent") {
-            return None;
-        }
-        let config = self.config.clone();
-        within_time(move || read::read_without_agent(&config)).ok()
+    /// Begins the reading that may write. It needs the lock of starts, so the caller must not hold that.
+    pub(super) fn open(&self) {
+        self.reader.begin(&self.config, Depth::Open, self.has_agent.load(Ordering::Relaxed));
     }
 
-    /// Makes an empty directory wait for a reading that finishes. The listing has no deadline.
-    fn unless_empty(&self, report: DiskReport) -> DiskReport {
-        // A report has no fact if there was nothing to check.
-        let is_unchecked = report.class == DiskClass::Unread && report.fact.is_some();
-        let Config { data_dir, cluster, gate, .. } = &self.config;
-        if !is_unchecked
-            || !read::is_empty(gate)
-            || check_disk(data_dir, cluster, None).known.admits(DiskClass::Emptied)
-            || mutant::is("unread-empty-directory-starts")
-        {
-            return report;
+    /// Refuses while that reading runs. Call it before each decision.
+    pub(super) fn check_idle(&self) -> Result<(), Refusal> {
+        self.reader.forget_outdated();
+        if self.reader.is_opening() && !self.reader.wait() {
+            return Err(self.being_read());
         }
-        let fact = Some("its data directory is empty, and its cluster has run".to_owned());
-        DiskReport { class: DiskClass::Emptied, start: Start::Waits, fact, ..report }
+        Ok(())
     }
 
     /// Applies the rules to `report`. Returns a warning if the member starts on a disk that is not intact.
     pub(super) fn judge(
         &self,
         report: DiskReport,
+        disk: Disk<'_>,
         is_slot_taken: impl Fn() -> bool,
-    ) -> Result<Option<String>, WrongData> {
-        let DiskReport { class, start, fact, has_mark, .. } = report;
+    ) -> Result<Option<String>, Refusal> {
+        let DiskReport { class, start, ref fact, has_mark, .. } = report;
         let member = self.config.member.clone();
         let awaited = match start {
-            Start::Allowed => return Ok(fact.map(|fact| format!("{member} starts, but {fact}"))),
+            Start::Allowed => return self.identify(&report, disk),
             // An executor starts a new gate once the data is ready. An earlier one must not run ahead.
             Start::Decided if self.has_refused.load(Ordering::Relaxed) && is_slot_taken() => {
                 Awaited::Outcome
             }
-            Start::Decided => return Ok(None),
+            Start::Decided => return self.identify(&report, disk),
             Start::Joins if class == DiskClass::Emptied && self.would_found() => Awaited::Rejoin,
-            Start::Joins => return Ok(fact.map(|fact| format!("{member} must catch up: {fact}"))),
+            // Only the agent knows whether an earlier start has used up the evidence.
+            Start::Joins
+                if !self.has_agent.load(Ordering::Relaxed)
+                    && !mutant::is("joins-without-agent") =>
+            {
+                Awaited::Cluster
+            }
+            Start::Joins => {
+                let joins = fact.as_ref().map(|fact| format!("{member} must catch up: {fact}"));
+                return Ok(self.identify(&report, disk)?.or(joins));
+            }
+            Start::Waits | Start::Refused if report.sight == Sight::Pending => Awaited::Reading,
             Start::Waits if mutant::is("gate-opens-on-lost-data") => return Ok(None),
             Start::Waits => Awaited::Cluster,
             Start::Refused if mutant::is("gate-opens-on-foreign-data") => return Ok(None),
             Start::Refused => Awaited::Vote,
         };
         self.has_refused.fetch_or(!is_slot_taken(), Ordering::Relaxed);
-        Err(WrongData { member, class, fact: fact.unwrap_or_default(), awaited, has_mark })
+        let fact = fact.clone().unwrap_or_default();
+        Err(Refusal::Data(WrongData { member, class, fact, awaited, has_mark }))
+    }
+
+    /// Refuses a disk that nothing has identified. Returns a warning if root has accepted it.
+    fn identify(&self, report: &DiskReport, disk: Disk<'_>) -> Result<Option<String>, Refusal> {
+        let (place, readmission) = disk;
+        let own = OwnDisk::load(&self.config.data_dir, readmission);
+        let is_marked_as_own = own.map(|own| own.is_at(place));
+        let unidentified = match &report.sight {
+            Sight::Read | Sight::Decided => None,
+            Sight::Pending => Some(self.being_read()),
+            Sight::Failed(why) => {
+                Some(self.unread(Awaited::Identity, format!("its disk cannot be read: {why}")))
+            }
+            Sight::NoReader | Sight::Unchecked => {
+                let is_other = is_marked_as_own == Some(false)
+                    && (report.sight == Sight::NoReader || !self.has_reader())
+                    && !mutant::is("marker-identifies-nothing");
+                let fact = "its data directory is empty, or lacks the marker of the disk on which it last ran";
+                is_other.then(|| self.unread(Awaited::Identity, fact.to_owned()))
+            }
+        };
+        // Without the marker of its readmission, a disk may be the one from before it, which is dead.
+        if let Some(readmitted) = readmission.filter(|_| place.is_unmarked()) {
+            let is_own = match report.sight {
+                Sight::Pending | Sight::Failed(_) => return unidentified.map_or(Ok(None), Err),
+                Sight::Decided => true,
+                Sight::Read => {
+                    report.class == DiskClass::Intact
+                        && !own.is_some_and(|own| own.has_other_ids_than(place))
+                }
+                Sight::NoReader | Sight::Unchecked => is_marked_as_own == Some(true),
+            };
+            if !is_own && !mutant::is("unmarked-disk-is-readmitted") {
+                return Err(not_readmitted_disk(&self.config.member, readmitted));
+            }
+        }
+        match unidentified {
+            Some(_) if self.is_accepted() => Ok(Some(format!(
+                "{} starts on a disk that was not identified, but accepted by hand; see {ACCEPTED_LOG}",
+                self.config.member
+            ))),
+            Some(refusal) if !mutant::is("unread-disk-starts") => Err(refusal),
+            Some(_) | None => Ok(None),
+        }
+    }
+
+    /// Ends an acceptance, which is for one start.
+    pub(super) fn spend_acceptance(&self) -> io::Result<()> {
+        accept::spend(&self.config.data_dir)
+    }
+
+    fn is_accepted(&self) -> bool {
+        accept::is_accepted(&self.config.data_dir, self.config.gate.directory.as_deref())
+    }
+
+    fn has_reader(&self) -> bool {
+        self.config.adapters(&Permits::default()).is_ok_and(|all| all.reader().is_some())
+    }
+
+    fn being_read(&self) -> Refusal {
+        self.unread(Awaited::Reading, "its disk has not been identified yet".to_owned())
+    }
+
+    fn unread(&self, awaited: Awaited, fact: String) -> Refusal {
+        let (member, class) = (self.config.member.clone(), DiskClass::Unread);
+        Refusal::Data(WrongData { member, class, fact, awaited, has_mark: true })
     }
 
     fn would_found(&self) -> bool {

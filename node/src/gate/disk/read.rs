@@ -1,6 +1,5 @@
 //! The reading of the disk right before a start.
 
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,58 +8,83 @@ use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{Replication, Start};
 use tokio::time::timeout;
 
-use super::report::DiskReport;
-use crate::action::{DiskError, Permits};
+use super::accept::is_accepted;
+use super::report::{DiskReport, Sight};
+use crate::action::DiskError;
 use crate::adapters::Adapters;
-use crate::config::Config;
-use crate::host::{GateConfig, Place};
 use crate::member::wait::Wait;
 use crate::reading::{Readings, check_disk};
 
-/// The longest delay of a start by one request. It is shorter than a conversation with the agent.
-pub(super) const READ_MAX: Duration = Duration::from_secs(3);
 /// The time in which a member that already runs has to say so.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The longest wait of a new agent for the coordinators' memory of its member.
 const HEAR_MAX: Duration = Duration::from_secs(2);
-/// The longest reading of a member that was stopped for arming.
+/// The time after which a reading of a stopped member has failed.
 pub(in crate::gate) const READ_STOPPED_MAX: Duration = Duration::from_secs(600);
 /// The time that the files of such a member get to stop changing.
 const SETTLE_MAX: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
 
+/// The readers that may run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::gate) enum Depth {
+    /// Those that change nothing.
+    Look,
+    /// Also the one that may write, which takes the lock of starts.
+    Open,
+}
+
 /// Reads and classifies the disk in the running agent.
 pub(in crate::gate) async fn read_for_gate(
     adapters: &Adapters,
     cluster: &ClusterId,
+    depth: Depth,
 ) -> Result<DiskReport, String> {
     let agent = adapters.agent();
-    let heard = async {
-        let wait = Wait::at_most(HEAR_MAX, POLL);
-        let can_hear = adapters.reader().is_some() && agent.view().is_heard();
-        while can_hear && !agent.readings().is_some_and(Readings::has_heard) && wait.again().await {
-        }
-    };
-    let replication = agent.readings().map(|readings| readings.known_data().replication);
-    let disk = if replication == Some(Replication::Unguarded) {
-        Err(DiskError::Unsupported(None))
-    } else {
-        tokio::join!(read_unless_running(adapters), heard).0
-    };
-    let (data_dir, cluster) = (agent.data_dir()?.to_owned(), cluster.clone());
-    let classified = quorate_platform::blocking::run(move || classify(&data_dir, &cluster, &disk));
-    classified.await.map_err(|why| why.to_string())
+    let data_dir = agent.data_dir()?;
+    let wait = Wait::at_most(HEAR_MAX, POLL);
+    let can_hear = adapters.reader().is_some() && agent.view().is_heard();
+    while can_hear && !agent.readings().is_some_and(Readings::has_heard) && wait.again().await {}
+    Box::pin(examine(adapters, (data_dir, cluster), depth)).await
 }
 
-/// Begins the reading that may write. If it outlasts this call, the gate waits at its lock.
-pub(in crate::gate) async fn open_for_gate(adapters: &Adapters) {
-    let adapters = adapters.clone();
-    let opening = quorate_platform::task::spawn(async move {
-        if let Some(opener) = adapters.disk_opener() {
+/// Reads and classifies the disk, in the agent or in a gate. Root's acceptance of the disk ends the reading.
+pub(super) async fn examine(
+    adapters: &Adapters,
+    (data_dir, cluster): (&Path, &ClusterId),
+    depth: Depth,
+) -> Result<DiskReport, String> {
+    let opener = adapters.disk_opener();
+    let reading = async {
+        let replication = adapters.agent().readings().map(|it| it.known_data().replication);
+        if replication == Some(Replication::Unguarded) {
+            return Err(DiskError::Unsupported(None));
+        }
+        if let Some(opener) = opener.filter(|_| depth == Depth::Open) {
             opener.open_at_gate().await;
         }
-    });
-    drop(timeout(READ_MAX, opening).await);
+        read_unless_running(adapters).await
+    };
+    let accepted = async {
+        loop {
+            tokio::time::sleep(ANSWER_MAX).await;
+            if !adapters.agent().has_wrong_data()
+                && is_accepted(data_dir, adapters.data_directory())
+            {
+                return;
+            }
+        }
+    };
+    let disk = tokio::select! {
+        disk = Box::pin(reading) => disk,
+        () = accepted => Err("its reading was ended by hand".to_owned().into()),
+    };
+    let (data_dir, cluster) = (data_dir.to_owned(), cluster.clone());
+    let classified = quorate_platform::blocking::run(move || classify(&data_dir, &cluster, &disk));
+    let mut report = classified.await.map_err(|why| why.to_string())?;
+    report.needs_opening =
+        opener.is_some() && matches!(report.sight, Sight::Pending | Sight::Failed(_));
+    Ok(report)
 }
 
 /// Reads a member that has just been stopped, also with the reader that may write. The member was
@@ -81,8 +105,7 @@ pub(in crate::gate) async fn read_stopped(
             }
         }
     };
-    let late = |_| format!("the reading took more than {} s", READ_STOPPED_MAX.as_secs());
-    let disk = timeout(READ_STOPPED_MAX, read).await.map_err(late)?;
+    let disk = timeout(READ_STOPPED_MAX, read).await.map_err(|_| late())?;
     if matches!(disk, Err(DiskError::Unsupported(_))) {
         return Ok(());
     }
@@ -98,37 +121,21 @@ pub(in crate::gate) async fn read_stopped(
     report.fact.filter(|_| is_wrong).map_or(Ok(()), Err)
 }
 
-/// Reads and classifies the disk in the gate's own process. This call blocks.
-pub(super) fn read_without_agent(config: &Config) -> io::Result<DiskReport> {
-    let adapters = config.adapters(&Permits::default());
-    let adapters = adapters.map_err(|why| io::Error::other(why.to_string()))?;
-    let disk = if adapters.disk_opener().is_none() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        runtime.block_on(read_unless_running(&adapters))
-    } else if is_empty(&config.gate) {
-        Ok(Reading::at(Some(0)))
-    } else {
-        // Only the agent knows whether the system's test for data is confirmed.
-        Err("only its running agent reads it".to_owned().into())
-    };
-    Ok(classify(&config.data_dir, &config.cluster, &disk))
-}
-
-/// Returns whether the data directory is known to be missing, or to hold only Quorate's own files.
-pub(super) fn is_empty(gate: &GateConfig) -> bool {
-    gate.directory.is_some()
-        && Place::look(gate).and_then(|place| place.data()).is_ok_and(|names| names.is_empty())
-}
-
-/// Reads the disk without changing it.
-pub(super) async fn read(adapters: &Adapters) -> Result<Reading, DiskError> {
+/// Reads the disk without changing it. Returns `None` if that takes longer than `deadline`.
+pub(super) async fn read(
+    adapters: &Adapters,
+    deadline: Duration,
+) -> Option<Result<Reading, DiskError>> {
     let reading = match (adapters.disk_opener(), adapters.reader()) {
         (Some(opener), _) => opener.read_at_gate(),
-        (None, Some(reader)) => reader.read_disk(READ_MAX),
-        (None, None) => return Err(DiskError::Unsupported(None)),
+        (None, Some(reader)) => reader.identify_disk(deadline),
+        (None, None) => return Some(Err(DiskError::Unsupported(None))),
     };
-    let late = |_| format!("the reading took more than {} s", READ_MAX.as_secs());
-    timeout(READ_MAX, reading).await.map_err(late)?
+    timeout(deadline, reading).await.ok()
+}
+
+fn late() -> String {
+    format!("the reading took more than {} s", READ_STOPPED_MAX.as_secs())
 }
 
 /// The files of a running member lag behind it, and must not be taken for rolled back.
@@ -138,8 +145,8 @@ async fn read_unless_running(adapters: &Adapters) -> Result<Reading, DiskError> 
         let asked = timeout(ANSWER_MAX, reader.read_running(ANSWER_MAX)).await;
         matches!(asked, Ok(Ok(running)) if running.participating == Some(true))
     };
-    let (disk, participates) = tokio::join!(read(adapters), participates);
-    if participates { Err(DiskError::InUse(None)) } else { disk }
+    let (disk, participates) = tokio::join!(read(adapters, READ_STOPPED_MAX), participates);
+    if participates { Err(DiskError::InUse(None)) } else { disk.ok_or_else(late)? }
 }
 
 fn classify(data_dir: &Path, cluster: &ClusterId, disk: &Result<Reading, DiskError>) -> DiskReport {

@@ -4,11 +4,12 @@ use std::fmt;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
-use quorate_attest::reading::data::{DiskClass, KnownData, Start};
+use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
 use serde::{Deserialize, Serialize};
 
 use crate::action::DiskError;
-use crate::reading::DiskCheck;
+use crate::config::Config;
+use crate::reading::{DiskCheck, check_disk};
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "DiskClass", rename_all = "kebab-case")]
@@ -30,6 +31,49 @@ enum WireStart {
     Refused,
 }
 
+/// The part that a reading has in identifying a disk.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Sight {
+    /// The disk was compared with the memory of the member.
+    Read,
+    /// A decision accepts any disk.
+    Decided,
+    /// There is nothing to compare it with.
+    Unchecked,
+    /// No reader can tell this disk from another.
+    NoReader,
+    /// The reading has yet to end.
+    Pending,
+    /// The reading has failed, for this reason.
+    Failed(String),
+}
+
+impl Sight {
+    pub(super) fn of(known: &KnownData, disk: &Result<Reading, DiskError>) -> Self {
+        if known.admits(DiskClass::Unread) {
+            return Self::Decided;
+        }
+        if !known.has_run() || known.replication == Replication::Unguarded {
+            return Self::Unchecked;
+        }
+        let has_history = known.mark.as_ref().is_some_and(|mark| mark.data.history.is_some());
+        match disk {
+            Ok(Reading { problem: Some(why), position, history, .. })
+                if position.is_none()
+                    || *position > Some(0) && has_history && history.is_none() =>
+            {
+                Self::Failed(why.clone())
+            }
+            Ok(Reading { position: Some(_), .. }) => Self::Read,
+            // A member that runs, or whose container does, lets no reader in.
+            Ok(_) | Err(DiskError::Unsupported(_) | DiskError::InUse(None)) => Self::NoReader,
+            Err(DiskError::Pending) => Self::Pending,
+            Err(DiskError::InUse(Some(why)) | DiskError::Failed(why)) => Self::Failed(why.clone()),
+        }
+    }
+}
+
 /// A classified disk, as the agent sends it to a gate.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(in crate::gate) struct DiskReport {
@@ -43,22 +87,29 @@ pub(in crate::gate) struct DiskReport {
     pub(super) has_mark: bool,
     /// Whether only a reader that may write can tell more.
     pub(in crate::gate) needs_opening: bool,
+    pub(super) sight: Sight,
 }
 
 impl DiskReport {
     pub(super) fn of(check: &DiskCheck, disk: &Result<Reading, DiskError>) -> Self {
         let DiskCheck { class, start, known, .. } = check;
-        let unread = disk.as_ref().err().filter(|why| known.has_run() && !why.is_expected());
+        let unread = disk.as_ref().err().filter(|why| !why.is_expected());
         let fault = (*start != Start::Allowed).then(|| fault(*class, known, disk.as_ref().ok()));
         let fact = match (fault, unread) {
             (Some(fault), Some(why)) => Some(format!("{fault}, as last read ({why})")),
-            (None, Some(why)) => Some(format!("its disk was not checked: {why}")),
-            (fault, None) => fault,
+            (fault, _) => fault,
         };
-        let needs_opening = matches!(disk, Err(DiskError::Pending))
-            && known.has_run()
-            && !known.admits(DiskClass::Unread);
-        Self { class: *class, start: *start, fact, has_mark: known.mark.is_some(), needs_opening }
+        let (has_mark, sight) = (known.mark.is_some(), Sight::of(known, disk));
+        Self { class: *class, start: *start, fact, has_mark, needs_opening: false, sight }
+    }
+
+    /// Reports what is remembered of a disk that has no reading, for this reason. This call blocks.
+    pub(super) fn remembered(config: &Config, why: DiskError) -> Self {
+        Self::of(&check_disk(&config.data_dir, &config.cluster, None), &Err(why))
+    }
+
+    pub(super) fn failed(config: &Config, why: String) -> Self {
+        Self::remembered(config, DiskError::Failed(why))
     }
 }
 
@@ -94,9 +145,13 @@ pub enum Awaited {
     Vote,
     /// The decision on its data ends.
     Outcome,
+    /// The reading of the disk ends.
+    Reading,
+    /// A later reading or the marker identifies the disk, or root accepts it.
+    Identity,
 }
 
-/// The refusal of a start on an emptied, rolled-back or foreign disk.
+/// The refusal of a start on an emptied, rolled-back, foreign or unidentified disk.
 #[derive(Debug)]
 pub struct WrongData {
     /// The member that may not start.
@@ -118,6 +173,8 @@ impl fmt::Display for WrongData {
             Awaited::Rejoin => "its start command could found a second cluster",
             Awaited::Vote => "no vote has adopted it",
             Awaited::Outcome => "a decision on it is being executed",
+            Awaited::Reading => "the gate waits for its reading",
+            Awaited::Identity => "it may be another disk than its own",
         };
         write!(out, "{} may not start: {}; {more}", self.member, self.fact)
     }

@@ -1,44 +1,87 @@
-//! Keeps restarts away from a disk that the gate would refuse (*known-data*, *no-harm*).
+//! Keeps actions away from a start that the gate would refuse (*known-data*, *no-harm*).
+
+use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
-use quorate_attest::reading::{ClusterReadings, ReadingProblem};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingProblem};
 use quorate_attest::remediation::Kind;
 
 use super::read::read;
-use super::report::fault;
-use crate::action::{Action, Precondition};
+use super::report::{DiskReport, Sight, fault};
+use super::{Disk, DiskGuard};
+use crate::action::{Action, DiskError, Precondition};
 use crate::adapters::Adapters;
+use crate::gate::Refusal;
+use crate::gate::forecast::{Planned, forecast_in_agent};
+use crate::reading::{DiskCheck, Readings};
 
 const NAME: &str = "known-data";
+/// The name of the condition that the gate would open.
+const GATE: &str = "gate-opens";
+/// The longest delay of a preflight by a reading.
+const READ_MAX: Duration = Duration::from_secs(3);
 
-/// Returns a failed condition if `action` is a restart, and the member could not start on its disk.
+/// Returns a failed condition if `action` starts this agent's member, and its gate would refuse that.
 pub(crate) async fn restart_condition(
     adapters: &Adapters,
     action: &Action,
 ) -> Option<Precondition> {
-    let readings = adapters.agent().readings().filter(|_| action.kind == Kind::Restart)?;
+    let readings = adapters.agent().readings()?;
+    let planned = Planned::by(action, readings)?;
     let known = readings.known_data();
-    if action.adopts_data() {
+    if action.adopts_data() && known.replication == Replication::Quorum {
         // The other members would have to be stopped, or they would go on as a second cluster.
         let why = "only a declare-dead adopts data in this system; see `quorate status`";
-        let has_quorum = known.replication == Replication::Quorum;
-        return has_quorum.then(|| Precondition::check(NAME, false, why));
+        return Some(Precondition::check(NAME, false, why));
     }
-    if !is_checked(&known) {
-        return None;
+    let mut report = None;
+    if action.kind == Kind::Restart && !action.adopts_data() {
+        let disk = if is_checked(&known) { read(adapters, READ_MAX).await } else { None };
+        let disk = disk.unwrap_or(Err(DiskError::Pending));
+        match judge_data(adapters, readings, &disk).await {
+            Ok(found) => report = found,
+            Err(why) => return Some(Precondition::of(NAME, Err(why))),
+        }
     }
-    let disk = read(adapters).await.ok();
-    let class = known.classify(&readings.cluster, disk.as_ref());
-    let is_sound = matches!(class, DiskClass::Intact | DiskClass::Unread);
-    let is_refused =
-        !is_sound && refuses_restart(&known, class, adapters.remains.is_member_stopped().await);
-    is_refused.then(|| {
-        let fault = fault(class, &known, disk.as_ref());
-        let why = format!("{fault}; put its own data back, or follow `quorate status`");
-        Precondition::of(NAME, Err(why))
-    })
+    let refused = Box::pin(forecast_in_agent(adapters, planned, report)).await.err()?;
+    Some(Precondition::of(GATE, Err(refused)))
+}
+
+/// Refuses wrong data. Otherwise returns the report that the gate will get, if that is known now.
+async fn judge_data(
+    adapters: &Adapters,
+    readings: &Readings,
+    disk: &Result<Reading, DiskError>,
+) -> Result<Option<DiskReport>, String> {
+    let known = readings.known_data();
+    let mut class = known.classify(&readings.cluster, disk.as_ref().ok());
+    if !matches!(class, DiskClass::Intact | DiskClass::Unread) {
+        let is_stopped = adapters.remains.is_member_stopped().await;
+        if refuses_restart(&known, class, is_stopped) {
+            let fault = fault(class, &known, disk.as_ref().ok());
+            return Err(format!("{fault}; put its own data back, or follow `quorate status`"));
+        }
+        // The files of a running member may lag behind it.
+        if !is_stopped && known.finding.is_none() {
+            class = DiskClass::Intact;
+        }
+    }
+    let report = DiskReport::of(&DiskCheck { class, start: known.start(), known }, disk);
+    let is_open = report.sight == Sight::Pending || matches!(disk, Err(DiskError::InUse(_)));
+    Ok((!is_open).then_some(report))
+}
+
+impl DiskGuard {
+    /// Checks that the gate could identify a disk of which it gets this `report`.
+    pub(in crate::gate) fn foresee(
+        &self,
+        report: &DiskReport,
+        disk: Disk<'_>,
+    ) -> Result<(), Refusal> {
+        self.identify(report, disk).map(drop)
+    }
 }
 
 fn is_checked(known: &KnownData) -> bool {

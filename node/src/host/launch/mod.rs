@@ -112,6 +112,13 @@ impl Launch {
         options.any(|word| word.to_string_lossy().starts_with("--alone-argument"))
     }
 
+    /// Returns the values of that gate's `--alone-argument=`.
+    pub(crate) fn alone_arguments(&self) -> Vec<OsString> {
+        let gate = self.command.iter().skip_while(|word| *word != "gate");
+        let options = gate.take_while(|word| *word != "--").filter_map(|word| word.to_str());
+        options.filter_map(|word| word.strip_prefix("--alone-argument=")).map(Into::into).collect()
+    }
+
     /// Returns the same start with further arguments.
     #[must_use]
     pub(crate) fn with_arguments(mut self, arguments: impl IntoIterator<Item = OsString>) -> Self {

@@ -12,6 +12,8 @@ use crate::host::procfs::{self, Running};
 
 /// Allows for file systems that keep whole seconds.
 const SLACK: Duration = Duration::from_secs(1);
+/// The longest wait for another start, which may have to stop the children of a crashed member.
+const TURN_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PidFile {
@@ -44,6 +46,20 @@ impl PidFile {
     pub(super) fn postdates(&self, running: Running) -> bool {
         self.written.is_some_and(|written| running.after_boot() <= written.saturating_add(SLACK))
     }
+}
+
+/// Makes other processes' starts of this member wait while the result lives. The lock is on the folder,
+/// because the file is replaced, and may be the member's own.
+pub(super) async fn take_turn(path: &Path) -> Option<fs::File> {
+    let folder = fs::File::open(file::parent(path)).ok()?;
+    // Another program may lock a folder such as /run for good.
+    let end = tokio::time::Instant::now() + TURN_MAX;
+    while matches!(folder.try_lock(), Err(fs::TryLockError::WouldBlock))
+        && tokio::time::Instant::now() < end
+    {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Some(folder)
 }
 
 /// A file's text and modification time, to detect another writer.

@@ -204,6 +204,14 @@ impl MemberReader for Data {
         self.system.read_disk(&self.directory.path, deadline).await
     }
 
+    async fn identify_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
+        let has_commands = self.system.has("role") || self.system.has("position");
+        match self.system.guarded.reader() {
+            Some(reader) if !has_commands => reader.identify_disk(deadline).await,
+            Some(_) | None => self.read_disk(deadline).await,
+        }
+    }
+
     async fn diagnose(&self, deadline: Duration) -> Option<Trouble> {
         self.system.guarded.reader()?.diagnose(deadline).await
     }

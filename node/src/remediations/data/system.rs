@@ -87,7 +87,7 @@ impl System {
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
             Some(role) => {
                 let mut reading = own.unwrap_or_else(|why| Reading {
-                    problem: (why == DiskError::Pending).then(|| why.to_string()),
+                    problem: (!why.is_expected()).then(|| why.to_string()),
                     ..Reading::default()
                 });
                 reading.role = Some(role?);

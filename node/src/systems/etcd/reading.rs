@@ -133,6 +133,10 @@ impl MemberReader for EtcdAdapter {
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
         Ok(self.disk_reading().await?.reading)
     }
+
+    async fn identify_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+        Ok(self.disk_reading_by(wal::skim_beyond).await?.reading)
+    }
 }
 
 const SHORT_LOG: &str = "its write-ahead log ends before its store; put its newest log back, rejoin \
@@ -149,6 +153,13 @@ struct DiskReading {
 
 impl EtcdAdapter {
     async fn disk_reading(&self) -> Result<DiskReading, String> {
+        self.disk_reading_by(wal::beyond).await
+    }
+
+    async fn disk_reading_by(
+        &self,
+        beyond: fn(&Path, u64) -> io::Result<Unapplied>,
+    ) -> Result<DiskReading, String> {
         let Some(stored) = self.stored_data().await? else {
             let mut empty = Reading::at(Some(0));
             empty.role = Some(Role::Follower);
@@ -156,7 +167,7 @@ impl EtcdAdapter {
         };
         let folder = self.wal_dir().await;
         let (path, applied) = (folder.clone(), stored.applied);
-        let read = tokio::task::spawn_blocking(move || wal::beyond(&path, applied));
+        let read = tokio::task::spawn_blocking(move || beyond(&path, applied));
         let log = read.await.unwrap_or_else(|stopped| Err(io::Error::from(stopped)));
         let mut reading = self.data_on_disk(&folder, stored.revision);
         reading.role = Some(Role::Follower);

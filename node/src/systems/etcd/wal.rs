@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -181,6 +181,35 @@ impl Tail {
         (index <= state.commit).then_some(checksum)
     }
 
+    /// Passes over the requests up to the index `last` and the Raft states at the start of `frames`, and
+    /// returns their length. A file has up to a million, and the decoder takes seconds for those.
+    fn pass_over(&mut self, frames: &[u8], last: u64) -> usize {
+        let mut at = 0;
+        while self.last_index < last && at + 8 < frames.len() {
+            // A longer frame would not fit into the buffer.
+            let size = frames[at] as usize | ((frames[at + 1] as usize) << 8);
+            let end = at + 8 + ((size + 7) & !7);
+            if frames[at + 2] | frames[at + 3] != 0 || end > frames.len() {
+                break;
+            }
+            let Some([kind, checksum, _, first, second, third]) = numbers(frames, at + 8, end)
+            else {
+                break;
+            };
+            if kind == STATE as u64 {
+                self.state = Some(HardState { term: first, vote: second, commit: third });
+            } else if kind == ENTRY as u64 && first == 0 && third <= last {
+                (self.last_index, self.term) = (third, self.term.max(second));
+            } else {
+                break;
+            }
+            self.checksum = u32::try_from(checksum).unwrap_or(0);
+            at = end;
+        }
+        self.offset += at as u64;
+        at
+    }
+
     /// An entry replaces the one at its index, and all later ones.
     fn append(&mut self, Entry { kind, term, index, data }: Entry) {
         (self.last_index, self.term) = (index, self.term.max(term));
@@ -202,6 +231,33 @@ impl Tail {
         };
         self.changes.insert(index, change);
     }
+}
+
+/// Reads the numbers with which the record of an entry or a Raft state begins: its kind, checksum and
+/// length, and the first three fields of its data. etcd writes them all, in this order.
+fn numbers(bytes: &[u8], mut at: usize, end: usize) -> Option<[u64; 6]> {
+    const TAGS: [u8; 6] = [0x08, 0x10, 0x1a, 0x08, 0x10, 0x18];
+    let (mut found, mut field) = ([0; 6], 0);
+    // Iterators cost ten times as much in this crate, which is not optimised.
+    while field < 6 {
+        if at >= end || bytes[at] != TAGS[field] {
+            return None;
+        }
+        let mut shift = 0;
+        loop {
+            at += 1;
+            if at >= end || shift > 63 {
+                return None;
+            }
+            found[field] |= ((bytes[at] & 0x7f) as u64) << shift;
+            shift += 7;
+            if bytes[at] < 0x80 {
+                break;
+            }
+        }
+        (at, field) = (at + 1, field + 1);
+    }
+    Some(found)
 }
 
 /// Returns the last file of the log in `folder`, opened for writing, and the index of its first entry.
@@ -237,7 +293,7 @@ pub(super) fn start(folder: &Path) -> Option<LogStart> {
     };
     let length = file.metadata().ok()?.len().min(START_BYTES_MAX);
     let is_known = |tail: &Tail| tail.has_snapshot || tail.first_committed().is_some();
-    let tail = read_until(&file, length, 0, is_known).ok()?;
+    let tail = read_until(&file, length, (0, 0), is_known).ok()?;
     Some(LogStart { is_restored: tail.is_restored, first: tail.first_committed() })
 }
 
@@ -254,10 +310,20 @@ fn read_start(folder: &Path, length: u64) -> Option<Tail> {
 
 /// Counts the writes after the entry `applied`. It takes no lock and reads only the last file.
 pub(super) fn beyond(folder: &Path, applied: u64) -> io::Result<Unapplied> {
+    count_beyond(folder, applied, 0)
+}
+
+/// Does the same, but neither decodes nor verifies the writes that the store has applied.
+pub(super) fn skim_beyond(folder: &Path, applied: u64) -> io::Result<Unapplied> {
+    count_beyond(folder, applied, applied)
+}
+
+fn count_beyond(folder: &Path, applied: u64, skipped: u64) -> io::Result<Unapplied> {
     let attempt = || {
         let (path, first_index) = last_file(folder)?;
         let file = File::open(path)?;
-        io::Result::Ok((read(&file, file.metadata()?.len(), first_index)?, first_index))
+        let length = file.metadata()?.len();
+        io::Result::Ok((read_until(&file, length, (first_index, skipped), |_| false)?, first_index))
     };
     // A running etcd may be in the middle of a record.
     let (tail, first_index) = attempt().or_else(|_| attempt())?;
@@ -339,18 +405,26 @@ pub(super) fn commit_up_to(folder: &Path, applied: u64) -> io::Result<u64> {
 }
 
 fn read(file: &File, length: u64, first_index: u64) -> io::Result<Tail> {
-    read_until(file, length, first_index, |_| false)
+    read_until(file, length, (first_index, 0), |_| false)
 }
 
+/// Reads a file whose first entry has `first_index`. The requests up to `skipped` are only passed over.
 fn read_until(
     file: &File,
     length: u64,
-    first_index: u64,
+    (first_index, skipped): (u64, u64),
     is_done: fn(&Tail) -> bool,
 ) -> io::Result<Tail> {
     let mut tail = Tail { last_index: first_index.saturating_sub(1), ..Tail::default() };
     let mut file = BufReader::new(file);
     while tail.offset + WORD <= length && !is_done(&tail) {
+        if tail.last_index < skipped {
+            let passed = tail.pass_over(file.fill_buf()?, skipped);
+            file.consume(passed);
+            if passed > 0 {
+                continue;
+            }
+        }
         let (mut word, start) = ([0; 8], tail.offset + WORD);
         file.read_exact(&mut word)?;
         let padding = if word[7] & 0x80 == 0 { 0 } else { word[7] & 7 };
@@ -460,6 +534,25 @@ mod tests {
                 Unapplied { writes, committed_puts, ..Unapplied::default() },
                 "{applied}"
             );
+        }
+    }
+
+    #[test]
+    fn skimming_the_logs_of_a_real_etcd_gives_the_result_of_decoding_them() {
+        for (log, is_forced) in [
+            (&include_bytes!("../../../tests/fixtures/etcd/second.wal")[..], false),
+            (&include_bytes!("../../../tests/fixtures/etcd/forced.wal")[..], true),
+        ] {
+            let folder = tempfile::tempdir().expect("a folder");
+            fs::write(folder.path().join(FIRST_FILE), log).expect("a file");
+            for applied in 0..40 {
+                let skimmed = skim_beyond(folder.path(), applied).expect("a log");
+                assert_eq!(skimmed, beyond(folder.path(), applied).expect("a log"), "{applied}");
+                assert_eq!(skimmed.is_forced, is_forced);
+            }
+            let file = File::open(folder.path().join(FIRST_FILE)).expect("a file");
+            let skimmed = read_until(&file, log.len() as u64, (0, u64::MAX), |_| false);
+            assert_eq!(skimmed.expect("a log").changes, BTreeMap::new(), "no write is decoded");
         }
     }
 

@@ -2,8 +2,8 @@
 //!
 //! Its command may open and change the data, as a crash recovery does, and a copy of the data would
 //! take hours. So it runs on the data itself, only on request, and under the lock that every gate takes
-//! before a start. It runs to its end even if its caller leaves, and its result counts until the data
-//! changes.
+//! before a start. Only a decision or root's acceptance of the disk ends it early, and its result counts
+//! until the data changes.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -68,6 +68,8 @@ pub(super) struct Disk {
     last: Arc<Mutex<Option<LastReading>>>,
     /// Ends the command, while one runs.
     command: Arc<watch::Sender<Option<CancellationToken>>>,
+    /// The reason why the command could not run for a gate, and its time.
+    obstacle: watch::Sender<Option<(Instant, String)>>,
     /// The further data directories as last asked for. Asking for them at every look would be costly.
     pub(super) other_data: watch::Sender<Vec<OtherData>>,
 }
@@ -83,10 +85,6 @@ impl Drop for Cleanup<'_> {
 }
 
 impl Disk {
-    pub(super) fn is_being_read(&self) -> bool {
-        self.command.borrow().is_some()
-    }
-
     /// Gives a reading `patience` to finish, and then ends it. None begins while the result is held.
     pub(super) async fn take(&self, patience: Duration) -> MutexGuard<'_, Option<LastReading>> {
         let mut taking = std::pin::pin!(self.last.lock());
@@ -117,9 +115,12 @@ impl DiskOpener for FileAdapter {
         let unread = Box::pin(self.read_stopped()).await.err();
         if is_free && unread == Some(DiskError::Pending) {
             let mut last = self.disk.take(PATIENCE).await;
+            let began = Instant::now();
             if let Err(why) = Box::pin(self.read_held(&mut last, PATIENCE)).await {
                 tracing::warn!(%why, "cannot read the member's disk before its start");
             }
+            // The gate gives the command more time.
+            last.take_if(|last| last.result.is_err() && began.elapsed() >= PATIENCE);
         }
     }
 
@@ -129,19 +130,25 @@ impl DiskOpener for FileAdapter {
         };
         let Ok(Some(source)) = self.stopped_command().await else { return };
         let before = self.stamp().await;
-        if last.as_ref().is_some_and(|last| last.stamp == before) {
+        if last.as_ref().is_some_and(|last| last.answers(before)) {
             return;
         }
         // Such a member waits anyway, and somebody may be copying its data back.
-        let is_refused = self.agent.has_wrong_data();
-        if is_refused {
+        if self.agent.has_wrong_data() {
             tokio::time::sleep(SETTLE).await;
             if self.stamp().await != before {
                 return;
             }
         }
-        let deadline = if is_refused { READ_MAX } else { PATIENCE };
-        *last = Box::pin(self.open(source, deadline, Beside::Gate)).await.ok();
+        *last = match Box::pin(self.open(source, READ_MAX, Beside::Gate)).await {
+            Ok(read) => Some(read),
+            Err(DiskError::InUse(Some(why)) | DiskError::Failed(why)) => {
+                let at = Instant::now();
+                self.disk.obstacle.send_replace(Some((at, why)));
+                None
+            }
+            Err(DiskError::InUse(None) | DiskError::Unsupported(_) | DiskError::Pending) => None,
+        };
     }
 
     async fn read_at_gate(&self) -> Result<Reading, DiskError> {
@@ -149,14 +156,37 @@ impl DiskOpener for FileAdapter {
         if self.stopped_command().await?.is_none() {
             return Ok(Reading::at(Some(0)));
         }
-        let last = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await;
-        let last = last.map_err(|_| DiskError::Pending)?;
+        let Ok(last) = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await else {
+            // A decision that holds the files is waiting for this start.
+            let is_decided = self.agent.is_executing() && !self.is_being_read();
+            return Err(if is_decided { DiskError::InUse(None) } else { DiskError::Pending });
+        };
         let now = self.stamp().await;
-        self.reading_in(last.as_ref().filter(|last| last.stamp == now))
+        let last = last.as_ref().filter(|last| last.stamp == now);
+        if last.is_none() {
+            if self.is_past_gate().await? {
+                return Err(DiskError::InUse(None));
+            }
+            let obstacle = self.disk.obstacle.borrow().clone();
+            if let Some((_, why)) = obstacle.filter(|(at, _)| at.elapsed() < FAILURE_STANDS) {
+                return Err(DiskError::InUse(Some(why)));
+            }
+        }
+        self.reading_in(last)
     }
 }
 
 impl FileAdapter {
+    /// Returns whether the command for a stopped member runs, in this process or in a gate.
+    pub(super) fn is_being_read(&self) -> bool {
+        self.disk.command.borrow().is_some() || held::is_being_read(&self.here.state)
+    }
+
+    /// Returns whether more of the member runs than its gate, such as the container around that gate.
+    async fn is_past_gate(&self) -> Result<bool, String> {
+        Ok(self.service.running().await?.is_some_and(|run| !run.is_at_gate()))
+    }
+
     /// Returns what is known of the disk without running the command for a stopped member.
     pub(super) async fn read_stopped(&self) -> Result<Reading, DiskError> {
         if self.service.is_starting_or_running().await {
@@ -238,6 +268,8 @@ impl FileAdapter {
     ) -> Result<LastReading, DiskError> {
         self.ask_for_other_data().await;
         let _no_start = self.exclude_starts(beside).await?;
+        let _announced = held::reading(&self.here.state)
+            .map_err(|why| format!("cannot lock the gate: {why}"))?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
         if stop.is_cancelled() {
@@ -306,7 +338,7 @@ impl FileAdapter {
         kill_orphans(&self.reading_id());
         let is_in_use = match beside {
             Beside::Nothing => self.service.is_starting_or_running().await,
-            Beside::Gate => self.service.running().await?.is_some_and(|run| !run.is_at_gate()),
+            Beside::Gate => self.is_past_gate().await?,
         };
         if is_in_use {
             return Err(DiskError::InUse(None));

@@ -57,7 +57,7 @@ pub(super) struct Details {
 impl MemberReader for FileAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         // The command that reads the disk may start the program, whose answers are not the member's.
-        if self.disk.is_being_read() {
+        if self.is_being_read() {
             return Err("it is stopped, and its disk is being read".to_owned());
         }
         self.marker.remember(&self.here.data);
@@ -117,7 +117,7 @@ impl MemberReader for FileAdapter {
     }
 
     async fn diagnose(&self, deadline: Duration) -> Option<Trouble> {
-        if self.disk.is_being_read() {
+        if self.is_being_read() {
             return None;
         }
         let printed = self.printed_cause.borrow().clone();

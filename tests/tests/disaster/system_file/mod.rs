@@ -89,6 +89,12 @@ fn a_member_does_not_start_with_added_files_or_without_a_log() {
 }
 
 #[test]
+#[ignore = "waits for a slow reading"]
+fn the_gate_opens_only_on_an_identified_disk_or_on_roots_word() {
+    run("identified");
+}
+
+#[test]
 fn a_cluster_whose_members_cannot_be_read_is_not_said_to_serve() {
     run("unread");
 }

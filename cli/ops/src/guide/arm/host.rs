@@ -255,6 +255,7 @@ impl Host<'_> {
         self.programs.install("arm").await?;
         let Some(member) = member else { return Ok(()) };
         let checked = Box::pin(member.check_start()).await;
+        let checked = checked.and(Box::pin(quorate_node::gate::forecast_start(self.config)).await);
         checked.map_err(|why| refused(format!("cannot arm {}: {why}", self.config.member)))
     }
 

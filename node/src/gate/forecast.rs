@@ -1,0 +1,123 @@
+//! The gate's answer to a start that is only planned, so that no member is stopped or declared dead for a
+//! start that the gate would refuse (*no-harm*).
+//!
+//! It leaves out the refusals that end by themselves, such as an old head.
+
+use quorate_attest::mutant;
+use quorate_attest::remediation::Kind;
+use quorate_platform::blocking;
+
+use super::decide::Gate;
+use super::disk::DiskReport;
+use super::launch::{check_not_alone, join_only};
+use crate::action::Action;
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::host::clock::Clock;
+use crate::host::launch::Launch;
+use crate::member::service::{Manager, Service};
+use crate::reading::Readings;
+
+/// The kind of a planned start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Planned {
+    /// A normal start on the member's present data, with nothing lifted first.
+    Restart,
+    /// A normal start in the present directory, once a decision has changed the data or lifted a bar.
+    Return,
+    /// The survivor's start.
+    Alone,
+    /// A start in a directory that a readmission marks anew.
+    Rejoin,
+}
+
+impl Planned {
+    /// Returns the start that `action` makes of the member beside this agent, if it makes one.
+    pub(super) fn by(action: &Action, readings: &Readings) -> Option<Self> {
+        use Kind::{PromoteReplay, RepairData, RestoreBackup, Resync, RollbackToHeight};
+        let view = readings.view.borrow().clone();
+        let own = view.history()?.charter().agent(&readings.name)?.member.clone();
+        let kind = action.kind;
+        if action.param("survivor") == Some(own.as_str()) {
+            return Some(Self::Alone);
+        }
+        let changes_data = [PromoteReplay, RepairData, RestoreBackup, Resync, RollbackToHeight];
+        if kind == Kind::Restart {
+            Some(Self::Restart)
+        } else if action.target.as_str().strip_prefix("member:") != Some(own.as_str()) {
+            None
+        } else if kind == Kind::Readmit {
+            Some(Self::Rejoin)
+        } else {
+            (kind == Kind::UnisolateMember || changes_data.contains(&kind)).then_some(Self::Return)
+        }
+    }
+}
+
+/// Checks that the gate of `config` would start the member in its present directory, by its present
+/// command, unless it is held or shut out.
+///
+/// # Errors
+/// The words of the gate's refusal.
+pub async fn forecast_start(config: &Config) -> Result<(), String> {
+    let Some(launch) = gated_start(Service::leaving(config.remains())).await else { return Ok(()) };
+    let config = config.clone();
+    let judged = blocking::run(move || judge(&config, &launch, Planned::Return, None));
+    judged.await.map_err(|why| why.to_string())?
+}
+
+/// Forecasts a start in the running agent. `report` is that of the disk, if it can be known now.
+pub(super) async fn forecast_in_agent(
+    adapters: &Adapters,
+    planned: Planned,
+    report: Option<DiskReport>,
+) -> Result<(), String> {
+    let file = adapters.agent().config_file();
+    let Some(file) = file.map(ToOwned::to_owned) else { return Ok(()) };
+    let service = Service::leaving(adapters.remains.clone());
+    let Some(launch) = gated_start(service).await else { return Ok(()) };
+    let judged = blocking::run(move || {
+        // The gate reads the file as it is then, and not as the agent has loaded it.
+        let config = Config::load(&file).map_err(|why| format!("its gate would fail: {why}"))?;
+        judge(&config, &launch, planned, report.as_ref())
+    });
+    judged.await.map_err(|why| why.to_string())?
+}
+
+/// Returns the member's whole start command, if a gate is known to precede it.
+async fn gated_start(service: Option<Service>) -> Option<Launch> {
+    let service = service?;
+    let command = service.command().await.ok()?;
+    let is_gated = match &service.manager {
+        _ if command.behind_gate().is_some() => true,
+        Manager::Unit(unit) => unit.has_gate_condition().await == Ok(true),
+        Manager::Process(_) | Manager::Commands(_) => false,
+    };
+    (is_gated && !mutant::is("preflight-skips-gate")).then_some(command)
+}
+
+fn judge(
+    config: &Config,
+    command: &Launch,
+    planned: Planned,
+    report: Option<&DiskReport>,
+) -> Result<(), String> {
+    let gate = Gate::of(config, Clock::system());
+    let gate = gate.map_err(|why| format!("its gate would fail: {why}"))?;
+    let refused = |why: String| format!("its gate would refuse the start: {why}");
+    gate.foresee(planned, report).map_err(|why| refused(why.to_string()))?;
+    if planned == Planned::Alone {
+        return Ok(());
+    }
+    let launch = command.behind_gate().unwrap_or_else(|| command.clone());
+    if let Some(directory) = &config.gate.directory {
+        launch.check_data_directory(directory).map_err(|why| refused(why.to_string()))?;
+    }
+    check_not_alone(config, &launch, &command.alone_arguments()).map_err(|setting| {
+        refused(format!("{setting} would start {} alone; remove that setting", config.member))
+    })?;
+    if planned == Planned::Restart && launch.program().is_some() {
+        join_only(config, launch).map_err(|why| refused(why.to_string()))?;
+    }
+    Ok(())
+}
