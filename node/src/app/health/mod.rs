@@ -288,6 +288,11 @@ impl HealthWatch {
     fn symptom(&self, signs: &Signs, is_busy: bool) -> Option<Trouble> {
         let readings = self.adapters.agent().readings();
         let idle = readings.filter(|it| it.is_idle() && signs.passes_probe && !signs.participates);
+        // Lost data, or a place outside the cluster, explains the same signs.
+        let idle = idle.filter(|it| {
+            it.known_data().finding.is_none()
+                && it.own().is_none_or(|own| own.reading.known_problem().is_none())
+        });
         if is_busy {
             causes::busy()
         } else if signs.listens_elsewhere && signs.process != ProcessState::Starting {

@@ -7,7 +7,7 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, Reading};
 
 use super::ChainSight;
-use crate::action::chain::ValidatorName;
+use crate::action::chain::{OtherState, ValidatorName};
 
 /// The next step for a validator outside the charter. For a member, the coordinators add their own.
 const TELL_OPERATOR: &str = "ask its operator to find and stop the second signer";
@@ -19,6 +19,9 @@ impl ChainSight {
             reading.participating = Some(false);
             reading.problem = Some(format!("{}; {}", trouble.detail, trouble.cure));
             reading.trouble = Some(Box::new(trouble));
+        }
+        if reading.participating == Some(true) && self.may_be_behind() {
+            reading.participating = None;
         }
         // A node that lags knows nothing about the newest block.
         if let Some(why) = self.stall.as_ref().filter(|_| reading.participating != Some(false)) {
@@ -32,6 +35,16 @@ impl ChainSight {
         for ((signer, are_votes), heights) in heights {
             reading.alarms.extend(conflict_alarm(signer, are_votes, &heights));
         }
+    }
+
+    /// Returns whether the others may have gone on unseen. A node that is cut off is level with the last
+    /// heights that its agent has heard.
+    fn may_be_behind(&self) -> bool {
+        let Some(others) = &self.others else {
+            return self.state.as_ref().is_some_and(|it| it.age > it.block_time.saturating_mul(2));
+        };
+        let heard = others.members.values().filter(|it| it.state != OtherState::Silent).count();
+        !others.members.is_empty() && heard <= others.members.len() / 3
     }
 
     /// No adapter can tell this, because the heights of another network are hidden from it.
@@ -81,7 +94,23 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::action::chain::Conflict;
+    use crate::action::chain::{Conflict, Other, Others};
+
+    #[test]
+    fn old_heights_of_the_others_do_not_show_that_a_node_keeps_up() {
+        use OtherState::{Runs, Silent};
+        for (states, wanted) in [([Runs, Runs, Silent], Some(true)), ([Runs, Silent, Silent], None)]
+        {
+            let other = |(name, state): (&str, _)| {
+                (name.parse().unwrap(), Other { state, height: Some(7) })
+            };
+            let members = ["n2", "n3", "n4"].into_iter().zip(states).map(other).collect();
+            let others = Some(Arc::new(Others { members, height: Some(7) }));
+            let mut reading = Reading { participating: Some(true), ..Reading::at(Some(7)) };
+            ChainSight { others, ..ChainSight::default() }.add_faults(&mut reading);
+            assert_eq!(reading.participating, wanted, "{states:?}");
+        }
+    }
 
     fn lines(sight: &ChainSight, participating: Option<bool>) -> Vec<String> {
         let mut reading = Reading { participating, ..Reading::default() };

@@ -18,6 +18,7 @@ const INITIALIZING: &str = "initializing dbft";
 const CHANGING_VIEW: &str = "changing dbft view";
 const COMMITTING: &str = "sending Commit";
 const PERSISTED: &str = "persisted to disk";
+const NOT_PERSISTED: &str = "failed to persist blockchain";
 const PROPOSAL: &str = "received PrepareRequest";
 const STARTING: &str = "starting consensus service";
 const STOPPING: &str = "stopping consensus service";
@@ -91,6 +92,18 @@ pub(super) fn watches_only(path: &Path, is_long: bool) -> Option<u64> {
     let (_, fields) =
         newest(TAIL_BYTES).or_else(|| is_long.then_some(TAIL_BYTES_MAX).and_then(newest))?;
     fields["height"].as_u64().filter(|_| fields["role"] == "WatchOnly")
+}
+
+/// Returns whether the node has saved the block at `height`, if the end of its log tells. This call blocks.
+pub(super) fn has_saved(path: &Path, height: u64) -> Option<bool> {
+    let log = tail(path, 0, TAIL_BYTES).ok()?;
+    let marks = [PERSISTED, NOT_PERSISTED, NODE_STARTED];
+    let newest = log.lines().rev().find(|line| marks.iter().any(|it| line.contains(it)))?;
+    if newest.contains(NOT_PERSISTED) {
+        return Some(false);
+    }
+    // A lower height may be from a log that this process does not write.
+    (entry(newest)?.1["blockHeight"].as_u64()? >= height).then_some(true)
 }
 
 /// Returns the block and the own index for each recent proposal that another node made with this

@@ -49,11 +49,14 @@ impl Database {
     pub(super) fn read(&self) -> io::Result<Reading> {
         let mut reading = Reading::at(Some(0));
         reading.role = Some(Role::NotApplicable);
-        if !self.exists()? {
-            return Ok(reading);
+        let [block, version] = if self.exists()? {
+            (1..ATTEMPTS).find_map(|_| self.values().ok()).map_or_else(|| self.values(), Ok)?
+        } else {
+            [None, None]
+        };
+        if block.is_none() && self.has_tables() {
+            return Err(damaged("it has tables, but its manifest leads to no block"));
         }
-        let found = (1..ATTEMPTS).find_map(|_| self.values().ok());
-        let [block, version] = found.map_or_else(|| self.values(), Ok)?;
         if let Some(block) = block {
             let index = block.get(HASH_BYTES..).and_then(<[u8]>::first_chunk);
             let index = index.ok_or_else(|| damaged("its newest block has no index"))?;
@@ -62,6 +65,12 @@ impl Database {
         reading.history =
             version.as_deref().and_then(magic).and_then(|it| it.to_string().parse().ok());
         Ok(reading)
+    }
+
+    fn has_tables(&self) -> bool {
+        let Self::Level(folder) = self else { return false };
+        let mut files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+        files.any(|file| file.path().extension().is_some_and(|it| it == "ldb" || it == "sst"))
     }
 
     fn values(&self) -> io::Result<[Option<Vec<u8>>; 2]> {
@@ -81,4 +90,24 @@ impl Database {
 fn magic(version: &[u8]) -> Option<u32> {
     let end = version.iter().position(|byte| *byte == 0)?;
     version.get(end + 3..)?.first_chunk().map(|magic| u32::from_le_bytes(*magic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tables_without_a_manifest_that_lists_them_are_damage_and_no_empty_disk() {
+        let folder = tempfile::tempdir().unwrap();
+        let database = Database::Level(folder.path().to_owned());
+        assert_eq!(database.read().unwrap().position, Some(0));
+        for (name, text) in [
+            ("000002.ldb", "blocks"),
+            ("MANIFEST-000001", "garbage"),
+            ("CURRENT", "MANIFEST-000001\n"),
+        ] {
+            std::fs::write(folder.path().join(name), text).unwrap();
+            assert_eq!(database.read().unwrap_err().kind(), io::ErrorKind::InvalidData, "{name}");
+        }
+    }
 }

@@ -29,6 +29,7 @@ pub(super) mod profile;
 mod reading;
 mod restart;
 mod role;
+mod saving;
 mod stall;
 mod survey;
 mod traffic;
@@ -56,6 +57,7 @@ use self::neo_go::NeoGoConfig;
 use self::neo_rs::SavedContext;
 use self::nodes::{Node, NodeConfig, Rpc};
 use self::restart::RestartBy;
+use self::saving::Saving;
 use crate::action::chain::Others;
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
@@ -190,6 +192,7 @@ pub(crate) fn build(
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),
         files,
+        saving: Saving::default(),
         others: watch::Sender::default(),
         warned_at: AtomicU64::new(u64::MAX),
         peer_store: config.peer_store.map(|store| site.path(&store)),
@@ -215,6 +218,7 @@ struct NeoAdapter {
     verify: Option<Duration>,
     /// neo-go's configuration and log.
     files: Option<Files>,
+    saving: Saving,
     /// The other members' newest readings.
     others: watch::Sender<Arc<Others>>,
     /// The height of the last stall that this agent warned of.

@@ -198,7 +198,12 @@ impl Files {
         let database = self.config()?.database.ok_or_else(unknown)?.below(&self.base);
         let failed = |why: std::io::Error| {
             let path = database.path().display();
-            format!("cannot read {path}: {why}; check that the agent's user may read it")
+            let next = if why.kind() == std::io::ErrorKind::InvalidData {
+                "move it aside, and the node fetches its blocks again from the others"
+            } else {
+                "check that the agent's user may read it"
+            };
+            format!("cannot read {path}: {why}; {next}")
         };
         if !self.is_direct && !database.exists().map_err(failed)? {
             return Err(unknown());

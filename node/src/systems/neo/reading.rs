@@ -48,6 +48,10 @@ impl MemberReader for NeoAdapter {
             reading.problem =
                 (!keeps_up).then(|| format!("it is {lag} blocks behind the others; {next}"));
         }
+        if let Some(files) = &self.files {
+            reading.trouble =
+                self.saving.check(files, tip.height, deadline / 4).await.map(Box::new);
+        }
         let is_long = tip.age > tip.block_time.saturating_mul(LAG_MAX);
         if reading.participating != Some(false) && self.lacks_key(tip.height, is_long).await {
             reading.participating = Some(false);

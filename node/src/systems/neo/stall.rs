@@ -179,7 +179,7 @@ impl Stall {
                 self.names(&idle)
             ),
             Cure::Wait => "No restart would help, because the validators that answer are at work; \
-                           check their P2P links"
+                           check their P2P links, unless `quorate status` says that their states differ"
                 .to_owned(),
             Cure::Unguided => "An unguided restart could join the wrong view; let the agents \
                                connect to their nodes' P2P ports"

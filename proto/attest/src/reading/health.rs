@@ -39,6 +39,12 @@ pub mod cause {
     pub const DISK_FULL: &str = "disk-full";
     /// The file system of the data is mounted read-only.
     pub const DISK_READ_ONLY: &str = "disk-read-only";
+    /// The member goes on working in memory, but its data no longer reaches its disk.
+    pub const NOT_SAVING: &str = "not-saving";
+    /// The member is stopped, and its start would lose acknowledged data.
+    pub const WOULD_LOSE_DATA: &str = "would-lose-data";
+    /// The member is stopped, and its agent predicts that a rejoin would fail.
+    pub const CANNOT_REJOIN: &str = "cannot-rejoin";
     /// The member does not answer, but works on its disk or waits for it.
     pub const BUSY: &str = "busy";
     /// A chain's node runs, but refuses the connections to its RPC.

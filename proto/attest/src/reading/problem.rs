@@ -16,14 +16,18 @@ pub enum ReadingProblem {
     DataGone,
     /// The member runs, and waits to be added to its cluster. The next step follows.
     NotAdded,
+    /// The member runs, but its start has discarded its data. The part and the next step follow.
+    Emptied,
 }
 
 impl ReadingProblem {
     /// Returns the problem that `text` states, or `None` for any other text.
     pub fn decode(text: &str) -> Option<Self> {
-        let all = [Self::Pending, Self::Unreadable, Self::DataGone, Self::NotAdded];
+        let all = [Self::Pending, Self::Unreadable, Self::DataGone, Self::NotAdded, Self::Emptied];
         all.into_iter().find(|problem| match problem {
-            Self::Unreadable | Self::NotAdded => text.starts_with(problem.sentence()),
+            Self::Unreadable | Self::NotAdded | Self::Emptied => {
+                text.starts_with(problem.sentence())
+            }
             Self::Pending | Self::DataGone => text == problem.sentence(),
         })
     }
@@ -34,6 +38,7 @@ impl ReadingProblem {
             Self::Unreadable => "it is stopped, and its disk cannot be read",
             Self::DataGone => "its data is gone; check that its volume is mounted",
             Self::NotAdded => "it has not been added",
+            Self::Emptied => "a restart has emptied",
         }
     }
 }
@@ -46,7 +51,7 @@ impl Display for ReadingProblem {
 
 #[cfg(test)]
 mod tests {
-    use super::ReadingProblem::{self, DataGone, NotAdded, Pending, Unreadable};
+    use super::ReadingProblem::{self, DataGone, Emptied, NotAdded, Pending, Unreadable};
 
     #[test]
     fn the_sentences_of_stored_notes_are_decoded() {
@@ -55,6 +60,7 @@ mod tests {
             (Unreadable, "it is stopped, and its disk cannot be read", true),
             (DataGone, "its data is gone; check that its volume is mounted", false),
             (NotAdded, "it has not been added", true),
+            (Emptied, "a restart has emptied", true),
         ] {
             assert_eq!(
                 (problem.to_string(), ReadingProblem::decode(text)),
