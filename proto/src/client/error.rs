@@ -27,6 +27,20 @@ pub struct Attempt {
     pub answered: bool,
 }
 
+impl Attempt {
+    /// Returns whether the coordinator runs, and has refused the caller's certificate.
+    #[must_use]
+    pub fn is_rejected(&self) -> bool {
+        use rustls::AlertDescription::{
+            AccessDenied, BadCertificate, CertificateUnknown, UnknownCA,
+        };
+        // The alert follows the handshake, and HTTP/2 keeps only the text of that error.
+        let alerts = [AccessDenied, BadCertificate, CertificateUnknown, UnknownCA];
+        let mut texts = alerts.into_iter().map(|it| rustls::Error::AlertReceived(it).to_string());
+        texts.any(|text| self.why.contains(&text))
+    }
+}
+
 /// The cause of a failed attempt, for a message that names the coordinator already.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum AttemptCause {

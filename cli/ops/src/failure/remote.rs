@@ -107,6 +107,11 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     let hosts_on = have + silent.iter().filter(|attempt| has_running_host(attempt)).count();
     let help = if let Some(one) = answered.iter().find(|one| one.why.contains(IS_SUSPENDED)) {
         one.why.clone()
+    } else if have < majority && silent.iter().any(|attempt| attempt.is_rejected()) {
+        "other coordinators run, but refuse your certificate: your party has been removed from the \
+         charter, or its authority replaced. Ask another operator for `quorate charter show`, and \
+         recover nothing"
+            .to_owned()
     } else if have < majority && hosts_on >= majority {
         let last = if have == 0 {
             format!("if every store is lost, run `{restore}`")
@@ -160,6 +165,15 @@ mod tests {
             let help = no_quorum(&Attempts([1, 2, 3].map(failed).into())).help.clone().unwrap();
             assert_eq!(help.contains("recover collect"), is_offered, "{help}");
         }
+    }
+
+    #[test]
+    fn a_caller_whose_certificate_is_refused_is_offered_no_recovery() {
+        let other = |id, why: &str| attempt(id, AttemptCause::Other(why.to_owned()), id == 3);
+        let alert = "received fatal alert: UnknownCA";
+        let attempts = vec![other(1, alert), other(2, alert), other(3, "no leader is known")];
+        let help = no_quorum(&Attempts(attempts)).help.clone().unwrap();
+        assert!(help.contains("has been removed") && !help.contains("declare-dead"), "{help}");
     }
 
     #[test]
