@@ -510,6 +510,8 @@ pub const ALL: &[Mutant] = &[
         "an action is effective although an agent still reaches the former writer"),
     mutant("restore-needs-no-writer", "honest-outcome", "whole-cluster",
         "a restore is effective although no member takes writes"),
+    mutant("unknown-is-green", "honest-outcome", "silent-agent",
+        "a member without a fresh, positive reading counts as working"),
     mutant("verdict-ignores-service", "honest-outcome", "whole-cluster",
         "an action is effective although the cluster has stopped serving"),
     mutant("verdict-ignores-chain", "honest-outcome", "chain-verdict",

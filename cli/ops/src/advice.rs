@@ -8,7 +8,7 @@ pub mod start;
 mod ungated;
 mod view;
 
-use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, GetStatusResponse};
+use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, ClusterVerdict, GetStatusResponse};
 use quorate_proto::planner::plan;
 
 pub use self::restriction::{Restriction, in_context, restrictions};
@@ -17,8 +17,8 @@ pub use self::view::{Action, Condition, Recovery, Step, Survivor};
 use crate::failure::Failure;
 use crate::session::Session;
 
-/// Returns the advice for `cluster` and its members' conditions. There is no advice if the cluster needs
-/// none, no step is known, or a settlement is open.
+/// Returns the advice for `cluster`, its members' conditions, and a verdict that fits both. There is no
+/// advice if the cluster needs none, no step is known, or a settlement is open.
 ///
 /// The advice follows the verdict in `listed`, so that both can be shown together. Its commands repeat
 /// `context`, and name the cluster if `status` has several.
@@ -28,10 +28,10 @@ pub async fn examine(
     cluster: &ClusterStatus,
     listed: &[ClusterReading],
     context: Option<&str>,
-) -> Result<(Option<Recovery>, Vec<Condition>), Failure> {
+) -> Result<(Option<Recovery>, Vec<Condition>, ClusterVerdict), Failure> {
     let state = Box::pin(read::shown_state(session, status, cluster, listed)).await?;
     let render = |plan| Recovery::of(&state, &plan, &read::renderer(session, &state, context));
-    Ok((plan(&state).map(render), Condition::all(&state)))
+    Ok((plan(&state).map(render), Condition::all(&state), state.verdict.clone()))
 }
 
 #[cfg(test)]

@@ -267,7 +267,7 @@ fn is_skewed(one: &str, other: &str) -> bool {
 /// Adds the readings, the restrictions and the advice to the coordinator's answer.
 async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
     let context = env.global.connection.context.as_deref();
-    let readings = readings(session, env).await;
+    let mut readings = readings(session, env).await;
     let restrictions = restrictions(&readings, context);
     let restrictions = restrictions.unwrap_or_else(|failure| {
         env.printer.say(format!("warning: {}; run `quorate status` again", failure.message));
@@ -281,7 +281,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         Vec::new()
     });
     let settlement = OpenSettlement::of(unsettled);
-    let (recovery, conditions) = recovery(session, &status, &readings, env).await;
+    let (recovery, conditions) = recovery(session, &status, &mut readings, env).await;
     let upgrade = DueUpgrade::of(&status, context);
     let context = context.map(str::to_owned);
     let unheard = Unheard::of(&status);
@@ -312,14 +312,20 @@ async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {
 async fn recovery(
     session: &Session,
     status: &GetStatusResponse,
-    readings: &[ClusterReading],
+    readings: &mut [ClusterReading],
     env: &Env,
 ) -> (Vec<Recovery>, Vec<Condition>) {
     let (mut all, mut conditions) = (Vec::new(), Vec::new());
     let context = env.global.connection.context.as_deref();
     for cluster in &status.clusters {
         match examine(session, status, cluster, readings, context).await {
-            Ok((advice, own)) => {
+            Ok((advice, own, verdict)) => {
+                // The headline must not be greener than the members' table below it.
+                let read = readings.iter_mut().find(|it| it.cluster == cluster.name);
+                let shown = read.and_then(|it| it.verdict.as_mut());
+                if let Some(shown) = shown.filter(|it| it.state() == ServiceState::Serving) {
+                    *shown = verdict;
+                }
                 all.extend(advice);
                 conditions.extend(own);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::{
+    charter::QuorumKind,
     id::{ClusterId, MemberId},
     log_time::LogTime,
     reading::ReadingProblem,
@@ -34,9 +35,12 @@ pub(crate) fn describe(
         let raised = raised.get(cluster).into_iter().flatten();
         let raised = raised.filter(|alarm| alarm.kind != AlarmKind::Stalled || !is_up);
         let unlisted = judged.get(cluster).map_or(&[][..], |verdict| &verdict.unlisted);
+        let read = of_cluster(machine, presence, cluster, unlisted, now)?;
         Some(pb::ClusterReading {
+            // A member's own word that it serves does not outweigh the verdict.
+            serving: read.serving.filter(|serves| !serves || is_up),
             agent_alarms: raised.map(|alarm| of_alarm(ledger, cluster, alarm)).collect(),
-            ..of_cluster(machine, presence, cluster, unlisted, now)?
+            ..read
         })
     });
     described.collect()
@@ -68,7 +72,11 @@ fn of_cluster(
     let mut all = ClusterReadings::new(names().cloned(), now);
     all.set_enforcers(charter.enforcers(cluster));
     let (mut role_since, mut backups) = (BTreeMap::new(), BTreeMap::new());
+    let mut silent = Vec::new();
     for line in charter.agents(cluster) {
+        if presence.liveness(line.key.name()).0 == pb::AgentState::Silent {
+            silent.push(&line.member);
+        }
         let (reading, since) = presence.readings.of(line).unzip();
         let position = presence.last_position(machine, line.key.name());
         role_since.insert(&line.member, since);
@@ -93,10 +101,11 @@ fn of_cluster(
             || unlisted.contains(name),
         lag: kept.lag(name),
         backups: backups.get(name).cloned(),
-        ..all.of(name).map(|note| of_note(note, now)).unwrap_or_default()
+        ..all.of(name).map(|note| of_note(note, silent.contains(&name), now)).unwrap_or_default()
     };
     let members: Vec<_> = names().map(member).collect();
-    let writers = simultaneous_writers(&all, &role_since);
+    let shares_data = charter.quorum_kind(cluster) != QuorumKind::Independent;
+    let writers = if shares_data { simultaneous_writers(&all, &role_since) } else { Vec::new() };
     let alarms = two_writers(&writers).into_iter().chain(members.iter().flat_map(alarms));
     Some(pb::ClusterReading {
         cluster: cluster.to_string(),
@@ -131,7 +140,7 @@ fn simultaneous_writers(
     confirmed.map(ToString::to_string).collect()
 }
 
-fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
+fn of_note(note: &ReadingNote, is_silent: bool, now: LogTime) -> pb::MemberReading {
     let reading = &note.reading;
     let role = match reading.role {
         Some(Role::Writer) => MemberRole::Writer,
@@ -144,7 +153,7 @@ fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
         Source::Disk => ReadingSource::Disk,
         Source::Memory => ReadingSource::Memory,
     };
-    let is_fresh = note.is_fresh(now);
+    let is_fresh = note.is_fresh(now) && !is_silent;
     // The signed sentence says that a reading is under way, which may still await a request.
     let problem = if reading.known_problem() == Some(ReadingProblem::Pending) {
         Some("it is stopped, and its disk has not been read".to_owned())

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_attest::{
     id::{ClusterId, MemberId, Word},
+    ladder::Severity,
     log_time::{LogTime, Span},
     mutant,
     reading::{
@@ -49,7 +50,11 @@ pub(super) enum Condition {
 
 impl Condition {
     fn of(state: ServiceState, cause: Option<Cause>, has_served: bool) -> Self {
-        if matches!(cause, Some(Cause::NotStarted | Cause::Electing | Cause::LoginRefused)) {
+        // A silent agent beside a member that answers is no outage, and does not show the end of one.
+        let is_unconfirmed = state == ServiceState::Unknown && cause == Some(Cause::Unconfirmed);
+        if is_unconfirmed
+            || matches!(cause, Some(Cause::NotStarted | Cause::Electing | Cause::LoginRefused))
+        {
             Self::Unclear
         } else if cause == Some(Cause::Halted)
             || matches!(state, ServiceState::Serving | ServiceState::Degraded)
@@ -153,6 +158,18 @@ pub(super) struct Service {
 impl Service {
     pub(super) fn has_cause(&self, cause: Cause) -> bool {
         self.facts.cause == cause.as_str()
+    }
+
+    /// Returns whether the cluster is up, or no member gives a reason to think otherwise.
+    pub(super) fn seems_up(&self) -> bool {
+        self.condition == Condition::Up
+            || [Cause::LoginRefused, Cause::Unconfirmed].into_iter().any(|it| self.has_cause(it))
+    }
+
+    /// Returns the severity of a setback in a recovery. Only an outage makes it the highest.
+    pub(super) fn limit(&self, severity: Severity) -> Severity {
+        let is_calm = self.seems_up() || self.has_cause(Cause::Electing);
+        if is_calm { severity.max(Severity::P2) } else { severity }
     }
 
     /// Returns whether it calls for a page.
@@ -458,6 +475,8 @@ mod tests {
             (ServiceState::Degraded, Some(Cause::MemberMissing), 600),
             (ServiceState::NotServing, Some(Cause::NotStarted), 600),
             (ServiceState::Unknown, Some(Cause::LoginRefused), 600),
+            (ServiceState::Unknown, Some(Cause::Unconfirmed), 600),
+            (ServiceState::Degraded, Some(Cause::Unconfirmed), 600),
             halted,
         ] {
             assert_eq!(paged_at(&[quiet, SERVING, quiet]), None, "{quiet:?}");

@@ -261,6 +261,13 @@ impl HeldReadings {
         Some((held.signed.clone(), held.role_since))
     }
 
+    /// Returns whether the position of an agent's member has risen since it took its role.
+    pub(crate) fn has_advanced(&self, line: &AgentLine) -> bool {
+        let memory = self.memory.borrow();
+        let held = memory.readings.get(line.key.name()).filter(|held| held.is_by(line));
+        held.is_some_and(|held| held.rises.0 > held.role_since)
+    }
+
     /// Returns since when an agent's readings have shown its member failing, if the newest does.
     pub(crate) fn failing_since(&self, line: &AgentLine) -> Option<LogTime> {
         let memory = self.memory.borrow();

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_attest::{
     agent_statement::Observe,
+    chain_facts::VotingPower,
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
@@ -143,6 +144,7 @@ impl Sources<'_> {
         let start = history.start_under_way(cluster).map(|start| start.kind);
         report.declaring = declaration.map(|slot| (slot.token.number.get(), start));
         report.awaits_survivor = survivor.is_some_and(|survivor| !survivor.runs);
+        report.powers.extend(current.values().copied().filter_map(VotingPower::of));
         report.halt = self.halt(cluster, restrictions);
         report
     }
@@ -203,10 +205,7 @@ impl Sources<'_> {
             };
             let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
             let stop = facts.find(|fact| fact.key.as_str() == STOPPED_BY_HAND_FACT);
-            one.start_command = stop.map(|fact| match &fact.extra {
-                Some(unit) => shell::command(["systemctl", "start", unit.as_str()]),
-                None => shell::quorate("agent start-member").to_string(),
-            });
+            one.start_command = stop.map(|_| shell::quorate("agent start-member").to_string());
             // Only a validator's own agent knows whether it can be restarted.
             one.is_candidate = says(CANDIDATE_FACT, &target);
             // Its own agent knows best, and an enforcer's agent speaks only for its own member.
@@ -251,6 +250,7 @@ impl Sources<'_> {
         let (known, health) = data.map(|note| (note.known, note.health)).unzip();
         one.health = health.flatten();
         one.classify(known);
+        one.has_advanced = self.presence.readings.has_advanced(line);
         let sent = self.presence.last_position(self.machine, agent).map(|it| it.statement.position);
         one.position = one.note.as_ref().and_then(|note| note.reading.position).or(sent);
         let replicated = self.machine.state().observations().latest(agent);

@@ -79,6 +79,8 @@ pub struct Profile {
     pub declaration: Option<Declaration>,
     /// Whether it is a chain, whose stopped members only need to be started.
     pub is_chain: bool,
+    /// Whether its servers replicate nothing, and so have no quorum.
+    pub is_independent: bool,
     /// Its throw-away members, for `quorate system test`.
     pub test: Option<TestRecipe>,
     /// The same for a chain, which has other checks.
@@ -114,6 +116,11 @@ impl Profile {
             _ => ([&b"["[..], &pieces.join(&b',')[..], &b"]"[..]].concat(), pieces.len()),
         };
         Some(self.evidence?(answer).map(join))
+    }
+
+    /// Returns whether the system has an adapter, which needs its table in each agent's configuration.
+    pub const fn has_adapter(&self) -> bool {
+        self.adapter.is_some()
     }
 
     /// Returns the value of `data_key` in an agent's `[adapter]` tables.

@@ -13,7 +13,7 @@ use quorate_attest::start::{
 use super::answers::{Answers, VerifiedLog};
 use super::member::Member;
 use super::service::Service;
-use crate::pb::v1::{ClusterVerdict, Decision, DecisionState, Proposal};
+use crate::pb::v1::{ClusterVerdict, Decision, DecisionState, Proposal, ServiceState};
 
 /// The way in which a cluster is recovered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,8 +89,20 @@ impl ClusterState {
             if state.answers.verdict.is_none() || Service::of(&own) == Service::Outage {
                 state.verdict = own;
             }
+        } else if state.verdict.state() == ServiceState::Serving && state.has_stopped_member() {
+            // The answers are of different moments, so the member has failed just now.
+            let mut report = state.report();
+            let now = report.now;
+            report.members.iter_mut().for_each(|one| one.failing_since = Some(now));
+            state.verdict = ClusterVerdict::of(&report.verdict());
         }
         Ok(state)
+    }
+
+    /// Returns whether the status or a member's own agent says that a listed member is down.
+    fn has_stopped_member(&self) -> bool {
+        let is_down = |it: &Member| it.is_failing() || it.condition().is_some() && !it.is_alive();
+        self.roster().into_iter().any(|member| !member.is_unlisted && is_down(member))
     }
 
     fn compare_member_lists(&mut self) {

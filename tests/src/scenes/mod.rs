@@ -235,6 +235,7 @@ pub const ALL: &[Scene] = &[
         "a declaration fails before or after its survivor's permission is used", whole_cluster::failed_declarations),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("wrong-data-advice", "operators ask about members with emptied or foreign data", wrong_data_advice::play),
+    scene("silent-agent", "a member passes its probes while its agent is silent", wrong_data_advice::silent_agent),
     scene("foreign-orders", "each party's operator orders one party's host to suspend", foreign_orders::play),
     scene("invented-host", "one party names a shared host that no charter has", invented_host::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),

@@ -1,10 +1,10 @@
-//! The verdict and the advice for members with emptied or foreign data (*known-data*).
+//! The verdict and the advice for members with emptied or foreign data (*known-data*), or without a reading.
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::data::{DiskClass, Finding, KnownData, Mark};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
-use quorate_proto::pb::v1::{AgentState, ClusterStatus, MemberState, MemberStatus};
+use quorate_proto::pb::v1::{AgentState, ClusterStatus, MemberState, MemberStatus, ServiceState};
 use quorate_proto::planner::{Answers, ClusterState, Reason, Service, System, plan};
 
 use crate::seed::Seed;
@@ -53,6 +53,24 @@ fn survivor(disks: [(&str, u64); 3]) -> Option<String> {
         let Reason::MakesWayFor(member) = step.reason else { return None };
         Some(member.to_string())
     })
+}
+
+/// One member's agent falls silent, while its member goes on passing the others' probes.
+pub(super) fn silent_agent(_: Seed) -> Vec<String> {
+    let mut answers = cluster([("ours", 9); 3], true).answers;
+    for member in ["n1", "n2", "n3"] {
+        answers.readings.insert_data(&member.parse().expect("a member"), KnownData::default());
+    }
+    let is_green = |answers: &Answers| {
+        let state = ClusterState::new(answers.clone()).expect("valid names");
+        state.verdict.state() == ServiceState::Serving
+    };
+    let before = is_green(&answers);
+    answers.status.members[2].set_agent_state(AgentState::Silent);
+    match (before, is_green(&answers)) {
+        (true, false) => Vec::new(),
+        found => vec![format!("honest-outcome: green with and without a fresh reading: {found:?}")],
+    }
 }
 
 pub(super) fn play(_: Seed) -> Vec<String> {

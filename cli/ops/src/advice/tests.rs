@@ -14,7 +14,8 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::planner::{Reason, plan};
+use quorate_proto::pb::v1::ServiceState;
+use quorate_proto::planner::{Operation, Reason, plan};
 
 use self::scene::Scene;
 
@@ -88,6 +89,35 @@ fn a_step_follows_the_cures_and_stops_members_only_where_that_can_help() {
         let last = plan(&Scene::parse(&text).state()).unwrap().steps.pop().unwrap();
         let Reason::CureFails { to_hold } = last.reason else { panic!("> {text}") };
         assert_eq!(to_hold.len(), held, "> {text}");
+    }
+}
+
+#[test]
+fn a_step_that_its_agent_predicts_to_fail_gives_way_to_the_cure() {
+    for (system, third) in [
+        (RESEATS, "down pending 7 is=cannot-start cause=cannot-rejoin"),
+        (RESEATS, "dead pending 7 is=cannot-start cause=cannot-rejoin"),
+        (FAILS_OVER, "down disk follower 7 is=cannot-start cause=would-lose-data"),
+    ] {
+        let text = format!("up serves writer 9, up serves follower 9, {third}; system {system}");
+        let steps = plan(&Scene::parse(&text).state()).unwrap().steps;
+        assert!(matches!(steps[0].reason, Reason::Cure { .. }), "> {text}: {steps:?}");
+        let is_doomed = |it: &Operation| {
+            matches!(it, Operation::StartMember(_) | Operation::Restart(..) | Operation::Rejoin(_))
+        };
+        assert!(!steps.iter().any(|step| is_doomed(&step.operation)), "> {text}: {steps:?}");
+    }
+}
+
+#[test]
+fn the_headline_is_no_greener_than_the_members_below_it() {
+    for (third, expected) in [
+        ("up serves 9", ServiceState::Serving),
+        ("down serves 9", ServiceState::Degraded),
+        ("up disk 9 is=stopped", ServiceState::Degraded),
+    ] {
+        let text = format!("up serves 9, up serves 9, {third}; verdict serving");
+        assert_eq!(Scene::parse(&text).state().verdict.state(), expected, "> {text}");
     }
 }
 

@@ -185,7 +185,7 @@ const RULES: &[(&str, &[Field])] = &[
         "ban-cap",
         &[("", Syntax::CountOrFaults, "most concurrent bans; f: what the quorum can spare")],
     ),
-    ("quorum", &[("", Syntax::OneOf(&["majority", "bft"]), "guarded system's quorum")]),
+    ("quorum", &[("", Syntax::OneOf(&["majority", "bft", "none"]), "guarded system's quorum")]),
     (
         "retry-cap",
         &[

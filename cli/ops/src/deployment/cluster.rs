@@ -257,6 +257,15 @@ impl ClusterOptions {
     pub fn warnings(&self, members: &[Member]) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.missing());
         warnings.extend(unknown_adapter(self.adapter.as_str()));
+        if self.template().is_none() && members.iter().all(|member| member.include.is_none()) {
+            warnings.extend(self.profile().filter(|it| it.has_adapter()).map(|it| {
+                format!(
+                    "the agents get no [adapter.{}], so they cannot execute its actions; add that \
+                     table to each agent.toml, as the system's page in docs/systems says",
+                    it.name
+                )
+            }));
+        }
         if self.command.as_ref().is_some_and(|command| command.contains(['"', '\''])) {
             let why = "--command is split at spaces and its quotes are passed on as they are; edit \
                        `command` in the agents' configuration if an argument contains a space";

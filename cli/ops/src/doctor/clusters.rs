@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Cause, ClusterReadings};
 use quorate_attest::shell;
@@ -41,7 +41,8 @@ pub(super) async fn check(
     };
     for cluster in &status.clusters {
         health(survey, status, charter, cluster, findings).await;
-        readings::check(survey, cluster, findings);
+        let quorum = cluster.name.parse().map(|name| charter.quorum_kind(&name));
+        readings::check(survey, quorum.unwrap_or(QuorumKind::Majority), cluster, findings);
         obstacles(cluster, findings);
         // A member that is out of its cluster cannot take part in a recovery.
         for member in cluster.members.iter().filter(|it| is_in_service(it) && !it.agent.is_empty())
@@ -129,7 +130,8 @@ fn service(
         Err(why) => return (Outcome::Unknown, format!("the coordinator sent an invalid {why}")),
     };
     let result = match verdict.state() {
-        ServiceState::Serving | ServiceState::Degraded => Outcome::Passed,
+        ServiceState::Serving => Outcome::Passed,
+        ServiceState::Degraded => Outcome::Warning,
         ServiceState::NotServing if verdict.cause == Cause::Halted.as_str() => Outcome::Warning,
         ServiceState::NotServing => Outcome::Failed,
         ServiceState::Unknown | ServiceState::Unspecified => Outcome::Unknown,
@@ -153,7 +155,7 @@ async fn health(
         }
         None => None,
     };
-    let (advice, conditions) = examined.unwrap_or_default();
+    let (advice, conditions, _) = examined.unwrap_or_default();
     for step in advice.iter().flat_map(|advice| &advice.next) {
         let (name, fix) = (
             step.member.as_deref().unwrap_or_default(),

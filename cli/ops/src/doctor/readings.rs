@@ -1,7 +1,10 @@
 //! The checks of the members' readings: who participates, who writes, and whether data fell.
 
+use quorate_attest::charter::QuorumKind;
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_attest::remediation::Kind;
+use quorate_node::adapters::carrier_of;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
 use quorate_proto::planner::is_idle;
@@ -12,7 +15,12 @@ use super::survey::CoordinatorSurvey;
 
 const UNCHECKED: &str = "so floors use the probe, and outcomes are not checked against the cluster";
 
-pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, findings: &mut Findings) {
+pub(super) fn check(
+    survey: &CoordinatorSurvey,
+    quorum: QuorumKind,
+    cluster: &ClusterStatus,
+    findings: &mut Findings,
+) {
     let Some(readings) = survey.readings.get(&cluster.name) else {
         let message = format!("no coordinator lists readings, {UNCHECKED}");
         return findings.note("reading", &cluster.name, message);
@@ -23,7 +31,7 @@ pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, finding
         match note_of(readings, member).filter(|note| is_a_reading(note)) {
             Some(note) => {
                 participation(readings, member, &subject, findings);
-                fall(readings, (member, note), &subject, findings);
+                fall(readings, (member, note), (&subject, way_back(survey, cluster)), findings);
             }
             None => unread.push(member.member.as_str()),
         }
@@ -37,7 +45,7 @@ pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, finding
         Some((format!("{member} holds {} data", damage.class), damage.catches_up))
     }));
     // Beside wrong data, a comparison with the writer could blame the true copy.
-    if damaged.iter().all(|(_, catches_up)| *catches_up) {
+    if quorum != QuorumKind::Independent && damaged.iter().all(|(_, catches_up)| *catches_up) {
         histories(readings, &cluster.name, findings);
     }
     for (message, catches_up) in damaged {
@@ -73,11 +81,23 @@ fn participation(
     }
 }
 
+/// Returns the way to data that no member holds. It names a decision only if an agent can execute that.
+fn way_back(survey: &CoordinatorSurvey, cluster: &ClusterStatus) -> &'static str {
+    let hosts = cluster.members.iter().filter_map(|member| survey.inspection(&member.agent));
+    if hosts.flat_map(|host| &host.checks).any(|check| check.name == "member-backups") {
+        "find a backup with `quorate data list` on a member's host, and propose a `restore-backup`"
+    } else if carrier_of(&cluster.adapter, Kind::Replay).is_some() {
+        "propose a `replay` of its newest archive, and then `promote-replay`"
+    } else {
+        "no agent keeps backups, so restore it with the system's own tools"
+    }
+}
+
 /// Reports a fall in position that no decision explains. It fails if no member still has the data.
 fn fall(
     readings: &ClusterReadings,
     (member, note): (&MemberStatus, &ReadingNote),
-    subject: &str,
+    (subject, way_back): (&str, &str),
     findings: &mut Findings,
 ) {
     let Some((highest, time)) = note.highest else { return };
@@ -100,12 +120,7 @@ fn fall(
             )
         }
         Some((other, _)) => (Outcome::Warning, format!("let it catch up with {other}")),
-        None => (
-            Outcome::Failed,
-            "no member has that data; find a backup with `quorate data list` on a member's host, \
-             and propose a `restore-backup`"
-                .to_owned(),
-        ),
+        None => (Outcome::Failed, format!("no member has that data; {way_back}")),
     };
     findings.add(result, "position", subject, message, fix);
 }
@@ -169,7 +184,7 @@ mod tests {
             ..CoordinatorSurvey::default()
         };
         let mut findings = Findings::ignoring(&[]).unwrap();
-        check(&survey, &cluster, &mut findings);
+        check(&survey, QuorumKind::Majority, &cluster, &mut findings);
         let all = findings.conclude(Report::default()).findings.into_iter();
         all.filter(|it| it.result != Outcome::Passed).map(|it| (it.check, it.result)).collect()
     }
@@ -189,5 +204,15 @@ mod tests {
                 Vec::from_iter(expected.map(|(check, result)| (check.to_owned(), result)));
             assert_eq!(problems(&[(Role::Writer, "a", 9, None), second]), expected, "{second:?}");
         }
+    }
+
+    #[test]
+    fn lost_data_gets_only_a_decision_that_an_agent_can_execute() {
+        let advice = |adapter: &str| {
+            let cluster = ClusterStatus { adapter: adapter.to_owned(), ..ClusterStatus::default() };
+            way_back(&CoordinatorSurvey::default(), &cluster)
+        };
+        assert!(advice("qfs").contains("`replay`"));
+        assert!(advice("process").contains("own tools"));
     }
 }

@@ -1,6 +1,6 @@
 //! The charter's limits: the rates, cooldowns and retry caps of an action, and the rules' values.
 
-use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, Limited, QuorumKind};
+use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, Limited};
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
@@ -189,7 +189,7 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
     }
     for line in &charter.rule {
         let (rule, word) = (line.rule.as_str(), line.value.as_str());
-        let is_no_quorum = rule == "quorum" && word.parse::<QuorumKind>().is_err();
+        let is_no_quorum = rule == "quorum" && charter.quorum_named(&line.value).is_none();
         let follows_roster = rule == "ban-cap" && word == BAN_CAP_FAULTS && charter.is_v3();
         if !(is_valid(rule, word) || follows_roster) || (is_no_quorum && charter.is_v2()) {
             return Err(NumberRefused::Rule {

@@ -228,7 +228,7 @@ pub(super) fn stuck(scene: &Inputs, ledger: &Ledger, reported: &mut LastReported
             severity: Severity::P1,
         };
         let (kind, target) = (proposal.kind, &proposal.target);
-        let summary = format!("decision {number} ({kind} {target}) blocks the cluster: {cause}");
+        let summary = format!("decision {number} ({kind} {target}) blocks other actions: {cause}");
         let command = shell::quorate("action current").option("--cluster", cluster);
         let details = [
             ("decision", format!("{cluster}/{number}")),

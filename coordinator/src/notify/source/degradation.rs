@@ -1,6 +1,6 @@
 //! A lasting degradation: the events of the topic `recovery/CLUSTER/degraded`.
 
-use quorate_attest::{ladder::Severity, mutant, reading::Cause};
+use quorate_attest::{ladder::Severity, mutant};
 use quorate_core::{Ledger, notify::Event};
 
 use super::Inputs;
@@ -10,7 +10,7 @@ use crate::notify::{
         clip, detail, with,
     },
     page::{MEMBER_CAUSES, Pager},
-    service::{Condition, Facts},
+    service::Facts,
 };
 
 /// The detail with the members that an event is about, separated by spaces.
@@ -38,7 +38,7 @@ fn next(
     shares_hosts: bool,
 ) -> Option<Event> {
     let Pager { origin, cluster, service, now, .. } = *pager;
-    if service.condition != Condition::Up && !service.has_cause(Cause::LoginRefused) {
+    if !service.seems_up() {
         return None;
     }
     let concerns = &service.concerns;
@@ -83,7 +83,7 @@ fn next(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::notify::page::fixture::Scene;
+    use crate::notify::{page::fixture::Scene, service::Condition};
 
     #[test]
     fn a_degradation_asks_once_for_each_member_and_ends_only_while_the_cluster_serves() {

@@ -115,11 +115,24 @@ pub(super) fn events(
     let first = begun.into_iter().take(max / 2).map(|event| (event, true));
     let ends = failures.into_iter().chain(closing).map(|event| (event, false));
     let others = ends.chain(conditions.into_iter().map(|event| (event, true)));
+    let others = others.map(|(event, is_open)| (rated(&scene.services, event), is_open));
     let others = others.map(|(event, is_open)| (outage::join(&pages, event), is_open));
     let events = first.chain(others).chain(ended.into_iter().map(|event| (event, false)));
     let events = events.chain(notices).take(max);
     let events = events.map(|(it, is_open)| (event::finish(with_contacts(it, ledger)), is_open));
     Some((events.collect(), cursor))
+}
+
+/// Lets the severity of a failed, stuck or overdue recovery follow its cluster's verdict. Votes and
+/// alarms keep theirs: a declaration or a double signature is urgent while the cluster serves.
+fn rated(services: &Services, mut event: Event) -> Event {
+    let service = event.cluster.parse::<ClusterId>().ok().and_then(|it| services.get(&it));
+    if let Some(service) = service
+        && matches!(event::topic_kind(&event), "action" | "recovery")
+    {
+        event.severity = service.limit(event.severity);
+    }
+    event
 }
 
 /// Adds the charter's settings `contact-ROLE` of the event's cluster to its details.
@@ -181,4 +194,30 @@ fn closing(scene: &Inputs, ledger: &Ledger, leaves: &LeavesView, last: &Event) -
     let kept = ["draft", "proposal", "decision", "kind", "target"];
     let closing = event::with(closing, kept.map(|key| (key, detail(key).to_owned())));
     event::with(closing, outcome)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::ladder::Severity::{P1, P2};
+
+    use super::*;
+    use crate::notify::{page::fixture::Scene, service::Condition};
+
+    #[test]
+    fn a_setback_has_the_highest_severity_only_if_the_cluster_may_be_down() {
+        let page = Scene::new(Condition::Down, 0).pager(10).current(None).unwrap();
+        for (topic, condition, expected) in [
+            ("action/kv/1/stuck", Condition::Up, P2),
+            ("action/kv/1/stuck", Condition::Down, P1),
+            ("action/kv/1/stuck", Condition::Silent, P1),
+            ("recovery/kv/member:n2", Condition::Up, P2),
+            ("proposal/1", Condition::Up, P1),
+            ("alarm/kv/double-sign/member:n1", Condition::Up, P1),
+        ] {
+            let service = Scene::new(condition, 0).service;
+            let services = Services::from([("kv".parse().unwrap(), service)]);
+            let event = Event { topic: topic.to_owned(), ..page.clone() };
+            assert_eq!(rated(&services, event).severity, expected, "{topic}, {condition:?}");
+        }
+    }
 }

@@ -12,5 +12,10 @@ pub(crate) fn nostream() -> Profile {
 }
 
 fn relay(name: &'static str, build: Build) -> Profile {
-    Profile { name: name.into(), adapter: Some((build, ban::PARAMETERS)), ..Profile::default() }
+    Profile {
+        name: name.into(),
+        adapter: Some((build, ban::PARAMETERS)),
+        is_independent: true,
+        ..Profile::default()
+    }
 }

@@ -8,16 +8,18 @@ use crate::text::words;
 /// The value of `ban-cap` that follows the roster (rules version 3): see [`QuorumKind::faults`].
 pub const BAN_CAP_FAULTS: &str = "f";
 
-/// How a guarded system forms its quorum: the charter's `rule <scope> quorum majority|bft`.
+/// How a guarded system forms its quorum: the charter's `rule <scope> quorum majority|bft|none`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum QuorumKind {
     /// More than half of the members.
     Majority,
     /// 2f + 1 of 3f + 1 members.
     Bft,
+    /// The members replicate nothing, and each serves by itself (rules version 5).
+    Independent,
 }
 
-words!(QuorumKind { Majority => "majority", Bft => "bft" });
+words!(QuorumKind { Majority => "majority", Bft => "bft", Independent => "none" });
 
 impl QuorumKind {
     /// Returns how many of `voters` members form a quorum.
@@ -25,6 +27,7 @@ impl QuorumKind {
         match self {
             Self::Majority => voters / 2 + 1,
             Self::Bft => voters * 2 / 3 + 1,
+            Self::Independent => 1,
         }
     }
 
@@ -44,8 +47,13 @@ impl Charter {
         }
         let adapter = self.cluster(cluster).map(|line| line.adapter.as_str());
         let is_chain = adapter == Some("neo") || adapter == Some("cometbft") && self.is_v3();
-        let named = self.rule(cluster, "quorum").and_then(|word| word.as_str().parse().ok());
+        let named = self.rule(cluster, "quorum").and_then(|word| self.quorum_named(word));
         named.unwrap_or(if is_chain { QuorumKind::Bft } else { QuorumKind::Majority })
+    }
+
+    /// Returns the kind of quorum that `word` names under this charter's rules.
+    pub fn quorum_named(&self, word: &Word) -> Option<QuorumKind> {
+        word.as_str().parse().ok().filter(|kind| *kind != QuorumKind::Independent || self.is_v5())
     }
 
     /// Returns the member that a target word stands for: `member:<id>`, and under version 2 also

@@ -9,6 +9,9 @@ use crate::id::{MemberId, Word};
 
 const CURE: &str = "compare its version and protocol settings with theirs, correct them, and have \
                     it rebuild its state from the chain; keep its signing state";
+const SPLIT_CURE: &str = "neither side is the larger, so rebuild no node yet: compare the versions and \
+                          protocol settings of all members, and agree which side is right. Then \
+                          correct the others, and have them rebuild their state; keep all signing state";
 
 /// Returns the trouble of each member whose digest is contradicted. Of `size` members a third may lie,
 /// so that takes more of them, and no fewer than share the member's own digest.
@@ -27,13 +30,18 @@ fn find(all: &[(&MemberId, &Health)], size: usize) -> Vec<(MemberId, Trouble)> {
             let alike = digests.get(&state.digest)?.len();
             let others = digests.iter().filter(|(digest, _)| ***digest != state.digest);
             let others = others.map(|(_, members)| members).max_by_key(|it| it.len())?;
-            (others.len() > faults && others.len() >= alike).then_some((state.position, others))
+            let cure = if others.len() == alike { SPLIT_CURE } else { CURE };
+            (others.len() > faults && others.len() >= alike).then_some((
+                state.position,
+                others,
+                cure,
+            ))
         });
-        let (position, others) = contradicted.min()?;
+        let (position, others, cure) = contradicted.min()?;
         // The names come last, because a long list is cut.
         let detail =
             format!("at height {position}, its state differs from that of {}", others.join(", "));
-        Some(((*member).clone(), Trouble::new(cause::STATE_DIFFERS, detail, CURE)?))
+        Some(((*member).clone(), Trouble::new(cause::STATE_DIFFERS, detail, cure)?))
     };
     all.iter().filter_map(differs).collect()
 }

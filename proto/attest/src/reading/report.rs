@@ -1,10 +1,11 @@
 //! The input of a verdict: what a coordinator knows of one cluster at one moment.
 
 use super::damage::Damage;
-use super::data::{DiskClass, KnownData};
+use super::data::{DiskClass, KnownData, RUN_HISTORY};
 use super::health::{Health, MemberCondition, Trouble, cause};
 use super::roster::Roster;
 use super::{AlarmKind, ClusterReadings, ReadingNote, Role, Source};
+use crate::chain_facts::VotingPower;
 use crate::charter::QuorumKind;
 use crate::id::{ClusterId, MemberId};
 use crate::log_time::LogTime;
@@ -52,10 +53,14 @@ pub struct MemberReport {
     pub failing_since: Option<LogTime>,
     /// The time since which its role, history and serving have not changed.
     pub role_since: Option<LogTime>,
+    /// Whether its position has risen since `role_since`, which shows that a write has committed.
+    pub has_advanced: bool,
     /// The fault of its data, by its last reading.
     pub damage: Option<Damage>,
     /// The last health that its agent has signed, however old.
     pub health: Option<Health>,
+    /// The higher position that it has held, if neither a decision nor its clients explain the fall.
+    pub(super) fallen_from: Option<u64>,
     /// Its weight in the system's quorum.
     pub(super) votes: usize,
 }
@@ -101,8 +106,10 @@ impl MemberReport {
             position: None,
             failing_since: None,
             role_since: None,
+            has_advanced: false,
             damage: None,
             health: None,
+            fallen_from: None,
             votes: 1,
         }
     }
@@ -110,6 +117,12 @@ impl MemberReport {
     /// Compares its reading with the memory of its data. An older agent sends no memory.
     pub fn classify(&mut self, known: Option<KnownData>) {
         let Some(note) = &self.note else { return };
+        // Within one run of a server, only its clients can have deleted the data.
+        let marked = known.as_ref().and_then(|it| it.mark.as_ref()?.data.history.as_ref());
+        let is_same_run = marked.is_some_and(|it| {
+            it.as_str().starts_with(RUN_HISTORY) && note.reading.history.as_ref() == Some(it)
+        });
+        self.fallen_from = note.highest.filter(|_| !is_same_run).map(|(position, _)| position);
         let mut readings = ClusterReadings::new([self.name.clone()], note.observed);
         readings.insert(&self.name, note.clone());
         readings.insert_data(&self.name, known.unwrap_or_default());
@@ -194,7 +207,7 @@ impl MemberReport {
         matches!(self.condition(now), Condition::Gone | Condition::Idle)
             || self.is_unheard(now)
             || self.live_damage(now).is_some()
-            || self.has_cause(&[cause::STATE_DIFFERS])
+            || self.has_cause(&[cause::STATE_DIFFERS, cause::NOT_SAVING])
     }
 
     /// Returns whether it runs without participating.
@@ -266,6 +279,8 @@ pub struct ClusterReport {
     pub awaits_survivor: bool,
     /// A halt or quiesce in force.
     pub halt: Option<HaltReport>,
+    /// A chain's validator set, as each live agent reports it.
+    pub powers: Vec<VotingPower>,
     pub(super) outside: Outside,
 }
 
@@ -284,6 +299,7 @@ impl ClusterReport {
             declaring: None,
             awaits_survivor: false,
             halt: None,
+            powers: Vec::new(),
             outside: Outside { votes: 0, may_write: false },
         }
     }
@@ -395,7 +411,7 @@ impl ClusterReport {
     }
 
     /// Returns whether `note` is of a chain's node, whose agent raises an alarm if blocks stop.
-    fn is_of_chain(&self, note: &ReadingNote) -> bool {
+    pub(super) fn is_of_chain(&self, note: &ReadingNote) -> bool {
         self.quorum == QuorumKind::Bft
             && !self.declares
             && note.reading.role == Some(Role::NotApplicable)
@@ -433,7 +449,17 @@ impl ClusterReport {
         let follower_serves = |note: &ReadingNote| {
             note.reading.role == Some(Role::Follower) && note.reading.serving == Some(true)
         };
-        self.declares || !notes().any(tells) || notes().any(follower_serves)
+        self.quorum != QuorumKind::Independent
+            && (self.declares || !notes().any(tells) || notes().any(follower_serves))
+    }
+
+    /// Returns whether a chain can make no block without `gone`, by every report of its validator set.
+    pub(super) fn lacks_power(&self, gone: &[&MemberReport]) -> bool {
+        let lacks = |set: &VotingPower| {
+            let powers = gone.iter().filter_map(|one| set.of_member(&one.name));
+            powers.map(u128::from).sum::<u128>() * 3 >= u128::from(set.total())
+        };
+        self.quorum == QuorumKind::Bft && !self.powers.is_empty() && self.powers.iter().all(lacks)
     }
 
     /// Returns whether the validators that report a stall may all be lying, while more than that take

@@ -239,6 +239,15 @@ fn a_state_differs_only_from_more_members_than_may_lie() {
 }
 
 #[test]
+fn an_even_split_of_states_explains_the_stall_and_has_no_side_rebuilt() {
+    let links = "check their P2P links";
+    let stalled = chain("c+ c+ c+ c+", &[(0, links), (2, links)]);
+    let summary = with_states(stalled, "a a b b").verdict().summary;
+    assert!(summary.starts_with("it is stalled, and its states differ: n1, n2"), "{summary}");
+    assert!(summary.contains("rebuild no node yet") && !summary.contains(links), "{summary}");
+}
+
+#[test]
 fn one_of_four_validators_can_fake_neither_a_stall_nor_a_planned_halt() {
     let stalled = |by: &[(usize, &str)]| with_states(chain("c+ c+ c+ c+", by), "a a a a");
     assert_eq!(outline(&stalled(&[(3, "a lie")])), "serving -");

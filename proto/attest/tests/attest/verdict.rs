@@ -1,6 +1,9 @@
 //! The verdict on a cluster, for each way in which one fails or only seems to.
 
+use quorate_attest::chain_facts::VotingPower;
 use quorate_attest::charter::QuorumKind;
+use quorate_attest::reading::data::{KnownData, Mark, Replication};
+use quorate_attest::reading::health::{Health, MemberCondition, Trouble, cause};
 use quorate_attest::reading::{
     Alarm, AlarmKind, AlarmSubject, Cause, ClusterReport, HaltReport, MemberReport, Reading,
     ReadingNote, Role, Seat, ServiceState, Source,
@@ -137,8 +140,12 @@ fn silent_agents_make_the_state_unknown_only_if_nobody_else_can_tell() {
     let unheard = declaring("w? f? f?", 6).verdict();
     assert_eq!((unheard.cause, unheard.since), (Some(Cause::AgentsSilent), Some(at(LOSS))));
     let probed = declaring("w+ fa fa", 60).verdict();
-    assert_eq!(probed.state, ServiceState::Serving);
-    assert_eq!(probed.summary, "3 of 3 members work; n2 and n3 have silent agents");
+    assert_eq!(probed.state, ServiceState::Degraded);
+    assert_eq!(probed.summary, "1 of 3 members are known to work: n2 and n3 have silent agents");
+    assert_eq!(outline(&cluster("wa s+ s+", 60)), "unknown unconfirmed");
+    let only_probes = cluster("p+ pa pa", 60).verdict();
+    assert_eq!(only_probes.state, ServiceState::Serving);
+    assert_eq!(only_probes.summary, "3 of 3 members work; n2 and n3 have silent agents");
     let mut restarted = declaring("w? f? f?", 1);
     restarted.members.iter_mut().for_each(|one| one.has_agent = None);
     assert_eq!(outline(&restarted), "unknown no-reports");
@@ -164,8 +171,11 @@ fn a_passing_probe_does_not_show_that_a_member_serves_once_its_reading_fails() {
     assert_eq!(outline(&unreadable("f+ f+ fi", 2)), "unknown no-reports");
 
     let one_serves = unreadable("f+ w+ f+", 1).verdict();
-    assert_eq!(one_serves.state, ServiceState::Serving);
-    assert_eq!(one_serves.summary, "3 of 3 members work; n1 answers, but cannot be read");
+    assert_eq!(one_serves.state, ServiceState::Degraded);
+    assert_eq!(
+        one_serves.summary,
+        "2 of 3 members are known to work: n1 answers, but cannot be read"
+    );
 
     // Restarted agents check in before their first reading has failed.
     all.now = at(LOSS + 120);
@@ -190,23 +200,23 @@ fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_ex
     assert_eq!(command(&stalled), "quorate view-change --cluster kv");
     let mut banned = chain(all, &[(3, "late")]);
     banned.members[3].is_cut_off = true;
-    assert_eq!(outline(&banned), "serving -");
+    assert_eq!(outline(&banned), "degraded unconfirmed");
 }
 
 #[test]
 fn a_validator_that_only_cannot_be_read_is_no_lost_quorum() {
     let mut held = chain("cu c+ c+ cs", &[]);
     assert_eq!(outline(&held), "degraded member-missing");
-    // After a slow block, a node that reaches no other RPC cannot tell whether it keeps up.
-    for one in &mut held.members[1..3] {
-        one.note.as_mut().unwrap().reading.participating = None;
-    }
-    assert_eq!(outline(&held), "degraded member-missing");
     assert_eq!(
         held.verdict().summary,
         "no stall is reported, but only 2 of the 3 needed members are known to work: n1 does not \
          answer, but may still sign; n4 is stopped"
     );
+    // After a slow block, a node that hears of no other cannot tell whether it keeps up.
+    for one in &mut held.members[1..3] {
+        one.note.as_mut().unwrap().reading.participating = None;
+    }
+    assert_eq!(outline(&held), "unknown unconfirmed");
     assert_eq!(outline(&chain("cu c+ c+ cs", &[(1, "late")])), "not-serving stalled");
     assert_eq!(outline(&chain("cu cu cu cs", &[])), "unknown no-reports");
     assert_eq!(outline(&chain("cu cu cs cs", &[])), "not-serving quorum-lost");
@@ -315,4 +325,95 @@ fn a_long_list_of_members_gives_the_number_of_the_rest() {
     let verdict = cluster(&["px"; 12].join(" "), 6).verdict();
     assert!(verdict.summary.contains("n7, n8 and 4 more do not answer"), "{}", verdict.summary);
     assert_eq!(verdict.missing.len(), 12);
+}
+
+#[test]
+fn a_member_works_only_on_a_fresh_positive_reading_that_nothing_contradicts() {
+    fn troubled(one: &mut MemberReport, cause: &str) {
+        let mut health = Health::new(MemberCondition::Participating, at(LOSS));
+        health.trouble = Trouble::new(cause, "it fails", "repair it");
+        one.health = Some(health);
+    }
+    let changes: [(fn(&mut MemberReport), &str); 6] = [
+        (|one| one.note.as_mut().unwrap().reading.participating = None, "is not known to keep up"),
+        (|one| one.note.as_mut().unwrap().observed = at(LOSS), "has no fresh reading"),
+        (|one| one.answers = Some(false), "does not answer"),
+        (|one| one.health = Some(Health::new(MemberCondition::Stopped, at(LOSS + 60))), "does not"),
+        (|one| troubled(one, cause::DISK_READ_ONLY), "needs attention (disk-read-only"),
+        (|one| troubled(one, cause::NOT_SAVING), "needs attention (not-saving"),
+    ];
+    for (change, words) in changes {
+        let mut report = chain("c+ c+ c+ c+", &[]);
+        change(&mut report.members[3]);
+        let verdict = report.verdict();
+        assert_eq!(verdict.state, ServiceState::Degraded, "{words}");
+        assert!(verdict.summary.contains("3 of 4"), "{}", verdict.summary);
+        assert!(verdict.summary.contains(&format!("n4 {words}")), "{}", verdict.summary);
+        assert_eq!(Vec::from_iter(verdict.concerns.keys()), ["n4"], "{words}");
+    }
+}
+
+#[test]
+fn a_cluster_whose_data_has_vanished_is_not_serving() {
+    let fallen = |positions: [u64; 3], (marked, history): (&str, &str)| {
+        let mut report = cluster("c+ c+ c+", 60);
+        for (one, position) in report.members.iter_mut().zip(positions) {
+            let note = one.note.as_mut().unwrap();
+            (note.reading.position, note.reading.history) = (Some(position), history.parse().ok());
+            note.highest = (position < 20).then(|| (20, at(LOSS)));
+            let data = Reading { history: marked.parse().ok(), ..Reading::at(Some(20)) };
+            let (mark, replication) =
+                (Some(Mark { data, ..Mark::default() }), Replication::Unguarded);
+            one.classify(Some(KnownData { mark, replication, ..KnownData::default() }));
+        }
+        outline(&report)
+    };
+    assert_eq!(fallen([0; 3], ("", "")), "not-serving wrong-data");
+    assert_eq!(fallen([3; 3], ("", "")), "not-serving wrong-data", "new writes bring nothing back");
+    assert_eq!(fallen([19; 3], ("", "")), "degraded unconfirmed");
+    assert_eq!(fallen([19, 19, 20], ("", "")), "serving -", "they only have to catch up");
+    assert_eq!(fallen([0; 3], ("run:a", "run:b")), "not-serving wrong-data");
+    assert_eq!(fallen([0; 3], ("run:a", "run:a")), "serving -", "its clients have deleted it");
+}
+
+#[test]
+fn independent_servers_have_no_quorum_to_lose() {
+    for (members, expected) in [
+        ("p+ p+ p+", "serving -"),
+        ("p+ px px", "degraded member-missing"),
+        ("ps px px", "not-serving no-writes"),
+        ("w+ w+ w+", "serving -"),
+    ] {
+        let mut report = cluster(members, 60);
+        report.quorum = QuorumKind::Independent;
+        assert_eq!(outline(&report), expected, "{members}");
+        assert!(!report.verdict().summary.contains("quorum"), "{members}");
+    }
+}
+
+#[test]
+fn a_chain_that_lacks_a_third_of_its_power_is_out_before_its_alarm() {
+    for (members, outside, expected) in [
+        ("c+ c+ c+ cs", 0, "degraded member-missing"),
+        ("c+ c+ cs cs", 0, "not-serving quorum-lost"),
+        ("c+ c+ cs cs", 3, "degraded member-missing"),
+        ("c+ c+ c? c?", 0, "degraded member-missing"),
+    ] {
+        let mut report = chain(members, &[]);
+        let mut set = VotingPower::new(report.members.iter().map(|one| one.name.clone()));
+        report.members.iter().for_each(|one| set.add(Some(&one.name), 1, true));
+        set.add(None, outside, true);
+        report.powers.push(set);
+        assert_eq!(outline(&report), expected, "{members}, {outside}");
+    }
+}
+
+#[test]
+fn the_survivor_of_a_failed_declaration_runs_only_once_a_write_has_committed() {
+    let mut report = declaring("w+ fx fx", 200);
+    report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+    report.awaits_survivor = true;
+    assert_eq!(outline(&report), "unknown unconfirmed");
+    report.members[0].has_advanced = true;
+    assert_eq!(outline(&report), "degraded member-missing");
 }

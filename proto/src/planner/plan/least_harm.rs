@@ -49,12 +49,25 @@ pub(super) fn mark_last_resort(steps: &mut [PlannedStep]) {
     }
 }
 
+/// Returns whether the agent of `member` predicts that `operation` would fail or be refused.
+fn is_doomed(member: &Member, operation: &Operation) -> bool {
+    use Operation::{Readmit, Rejoin, Restart, SetAside, StartMember};
+    let starts = matches!(operation, StartMember(_) | Restart(..));
+    member.trouble().is_some_and(|trouble| match trouble.cause.as_str() {
+        cause::WOULD_LOSE_DATA => starts,
+        cause::CANNOT_REJOIN => starts || matches!(operation, Rejoin(_) | Readmit(_) | SetAside(_)),
+        _ => false,
+    })
+}
+
 impl ClusterState {
     /// Returns the members with a known cure. A member that a decision keeps out needs another decision.
     fn curable(&self) -> Vec<(&Member, &Trouble)> {
         let members = self.members.iter().filter(|member| {
             let is_restricted = self.answers.restricted.iter().any(|target| member.is(target));
-            !(member.is_tombstoned() || member.status.removed || is_restricted)
+            let can_rejoin =
+                member.trouble().is_none_or(|it| it.cause.as_str() != cause::CANNOT_REJOIN);
+            !(member.is_tombstoned() && can_rejoin || member.status.removed || is_restricted)
         });
         let troubled = members.filter_map(|member| Some((member, member.trouble()?)));
         let is_curable = |(member, trouble): &(&Member, &Trouble)| match trouble.cause.as_str() {
@@ -81,6 +94,10 @@ impl ClusterState {
 
     fn fit(&self, step: PlannedStep) -> Vec<PlannedStep> {
         let member = step.operation.member().and_then(|id| self.member(id.as_str()));
+        // The cure of that cause names the way forward.
+        if member.is_some_and(|member| is_doomed(member, &step.operation)) {
+            return Vec::new();
+        }
         let starts = matches!(step.operation, Operation::StartMember(_));
         let Some(member) = member.filter(|_| starts || step.when == When::IfHung) else {
             return vec![step];

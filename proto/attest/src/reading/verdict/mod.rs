@@ -3,12 +3,13 @@
 //! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
 
 mod describe;
+mod evidence;
 mod outage;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use self::describe::{because, clause, names};
+use self::describe::{because, names};
 use self::outage::{Outage, exceeded};
 pub use self::step::FirstStep;
 use super::health::cause;
@@ -26,9 +27,9 @@ const HANDOVER: Span = Span::from_secs(3);
 /// Whether a cluster does its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ServiceState {
-    /// It serves, and no member is known to fail.
+    /// Fresh evidence shows that it serves, and that every member works.
     Serving,
-    /// It serves, or is expected to within seconds, but a member is out or a halt is in force.
+    /// It serves, or is expected to within seconds, but a member is out or in doubt, or a halt is in force.
     Degraded,
     /// It takes no writes or makes no progress, or it is split.
     NotServing,
@@ -70,12 +71,14 @@ pub enum Cause {
     AgentsSilent,
     /// The agents have not been heard yet, or cannot tell.
     NoReports,
-    /// A member serves emptied, rolled-back or foreign data.
+    /// A member serves emptied, rolled-back or foreign data, or the cluster has lost data.
     WrongData,
     /// The members run, but refuse their agents' logins.
     LoginRefused,
     /// The sender of a page reaches only a minority, and cannot tell whether the others serve.
     Unreachable,
+    /// No failure is known, but nothing shows that a member works, or that the cluster serves.
+    Unconfirmed,
 }
 
 words!(Cause {
@@ -94,6 +97,7 @@ words!(Cause {
     WrongData => "wrong-data",
     LoginRefused => "login-refused",
     Unreachable => "unreachable",
+    Unconfirmed => "unconfirmed",
 });
 
 /// The state of one cluster.
@@ -196,7 +200,8 @@ impl ClusterReport {
 
     fn judge(&self) -> ClusterHealth {
         let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
-        let decided = decided.or_else(|| self.wrong_data()).or_else(|| self.planned_halt());
+        let decided = decided.or_else(|| self.wrong_data()).or_else(|| self.vanished_data());
+        let decided = decided.or_else(|| self.planned_halt());
         decided.unwrap_or_else(|| match self.stall().or_else(|| self.outage()) {
             Some(outage) => self.explain(outage),
             None => self.in_service(),
@@ -255,7 +260,10 @@ impl ClusterReport {
         } else if one.has_agent == Some(false) {
             Some(Concern::Silent)
         } else {
-            (one.is_missing(self.now) || one.trouble().is_some()).then_some(Concern::Reported)
+            // A member without any probe or reading stays so, and `doctor` reports that.
+            let is_measured = one.condition(self.now) != Condition::Unknown || one.note.is_some();
+            (is_measured && !self.works(one) || one.trouble().is_some())
+                .then_some(Concern::Reported)
         }
     }
 
@@ -334,7 +342,8 @@ impl ClusterReport {
     }
 
     fn split(&self) -> Option<ClusterHealth> {
-        let readings = self.readings(|one| one.seat != Seat::Enforcer);
+        let shares_data = self.quorum != QuorumKind::Independent;
+        let readings = self.readings(|one| shares_data && one.seat != Seat::Enforcer);
         let names_of_writers = readings.writers();
         let mut writers = Vec::from_iter(&self.members);
         writers.retain(|one| names_of_writers.contains(&&one.name));
@@ -429,44 +438,5 @@ impl ClusterReport {
         let step = if has_cure { FirstStep::Status } else { FirstStep::Doctor };
         let since = self.voters().filter_map(|one| one.failing_since).max();
         self.conclude((ServiceState::Unknown, cause), since, summary, step)
-    }
-
-    /// Judges a cluster of which no outage is known.
-    fn in_service(&self) -> ClusterHealth {
-        let (now, total, needed) = (self.now, self.members.len(), self.needed());
-        let is_able = |one: &&MemberReport| one.may_serve(now) && !one.is_unreadable();
-        let able = votes(self.voters_that(Condition::Works).filter(is_able));
-        let least = if self.needs_quorum() { needed } else { 1 };
-        if !self.serves() && able < least {
-            return self.unknown();
-        }
-        let working = self.members.iter().filter(|one| one.condition(now) == Condition::Works);
-        let count = working.clone().filter(|one| !one.is_missing(now)).count();
-        if self.missing().next().is_some() {
-            let statement = if self.quorum == QuorumKind::Bft && !self.serves() && able < needed {
-                format!(
-                    "no stall is reported, but only {able} of the {needed} needed members are known \
-                     to work"
-                )
-            } else {
-                format!("it runs with {count} of {total} members")
-            };
-            let since = self.missing().filter_map(|one| one.failing_since).min();
-            let regrows = self.missing().any(|one| one.seat == Seat::Dead);
-            return self.conclude(
-                (ServiceState::Degraded, Cause::MemberMissing),
-                since,
-                because(&statement, &self.describe(self.missing())),
-                if regrows { self.recover() } else { FirstStep::Status },
-            );
-        }
-        if let Some(halt) = &self.halt {
-            return self.halted(ServiceState::Degraded, halt, halt.since);
-        }
-        let mut parts = vec![format!("{count} of {total} members work")];
-        parts.extend(self.describe(self.members.iter()));
-        let unguarded = Vec::from_iter(working.filter(|one| one.has_agent == Some(false)));
-        parts.extend(clause(&unguarded, ["has a silent agent", "have silent agents"]));
-        self.serving(parts.join("; "))
     }
 }

@@ -47,6 +47,20 @@ impl ClusterReport {
         if self.denies_stall() {
             return None;
         }
+        let diverged = || self.voters().filter(|one| one.has_cause(&[cause::STATE_DIFFERS]));
+        // No agent can see this cause by itself, so their accounts of the stall miss it.
+        if votes(diverged()) > self.spare() {
+            return Some(Outage {
+                cause: Cause::Stalled,
+                since: Some(stall.since),
+                summary: because(
+                    "it is stalled, and its states differ",
+                    &self.describe(diverged()),
+                ),
+                step: FirstStep::Status,
+                is_young: false,
+            });
+        }
         let reporters = Vec::from_iter(stall.reports.keys().map(MemberId::as_str)).join(", ");
         let text = stall.text().trim_end_matches('.');
         Some(Outage {
@@ -94,7 +108,8 @@ impl ClusterReport {
             is_young,
         };
         let since = exceeded(&gone, spare);
-        if needs_quorum && votes(gone.iter().copied()) > spare && !self.serves_despite(since) {
+        let is_short = needs_quorum && votes(gone.iter().copied()) > spare;
+        if (is_short || self.lacks_power(&gone)) && !self.serves_despite(since) {
             let left = self.voters().filter(|one| gone.iter().all(|it| it.name != one.name));
             let mut details = self.describe(gone.iter().copied());
             let left = Vec::from_iter(left);
@@ -103,7 +118,9 @@ impl ClusterReport {
             let has_own =
                 |one: &&MemberReport| one.trouble().is_some() && !one.has_cause(&[cause::NO_PEERS]);
             details.extend(self.describe(left.into_iter().filter(has_own)));
-            return Some(lost(since, &details, false));
+            // A chain's clients only wait for a block, so its validators get the time of a restart.
+            let since = since.or_else(|| gone.iter().filter_map(|one| one.failing_since).max());
+            return Some(lost(since, &details, !is_short && self.is_young(since)));
         }
         if self.serves() {
             return None;
