@@ -128,6 +128,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     } else {
         (args.command.first().cloned(), Launch::new(&args.command, std::env::vars_os(), None))
     };
+    config.record_start(&launch);
     if gate.stands_aside(&config) {
         return start_unchecked(program, launch, env);
     }
@@ -191,6 +192,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     for warning in &allowed.warnings {
         env.printer.say(format!("gate: {warning}"));
     }
+    config.prepare_start(&launch).map_err(|why| {
+        closed("unfinished", &why).with("cluster", &config.cluster).with("member", &config.member)
+    })?;
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))

@@ -112,6 +112,7 @@ async fn run(mut config: Config) -> Result<Value, String> {
         Step::Before(_) => steps.before_start().await.map(Value::from),
         Step::Start(command) => {
             let launch = command.launch(kind, &config, &gate)?;
+            config.prepare_start(&launch)?;
             let program = launch.program().unwrap_or(Path::new("the member")).display();
             Err(format!("cannot start {program}: {}", launch.exec()))
         }

@@ -1,13 +1,18 @@
 //! Starts a member that something else runs, for commands outside the agent.
 
+use std::ffi::OsStr;
 use std::path::Path;
+
+use quorate_platform::file;
 
 use super::Config;
 use crate::host::ProcessConfig;
 use crate::host::launch::Launch;
 use crate::member::service::Manager;
 use crate::member::service_commands::{MemberCommands, RunState};
+use crate::member::unit_environment;
 use crate::profile::GATE_CONFIG;
+use crate::systems;
 
 /// The member of `[adapter.service]`.
 #[derive(Debug)]
@@ -25,6 +30,13 @@ impl Config {
         Box::pin(unit.command()).await.ok().filter(|command| command.behind_gate().is_none())
     }
 
+    /// Records the variables of `launch` for the agent, if systemd has passed them to the member's unit.
+    pub fn record_start(&self, launch: &Launch) {
+        if self.has_unit() && launch.environment.contains_key(OsStr::new("INVOCATION_ID")) {
+            unit_environment::record(&self.data_dir, launch);
+        }
+    }
+
     /// Starts the member's unit, if it has one, and returns whether it was running already.
     pub async fn start_unit(&self) -> Option<Result<bool, String>> {
         let Manager::Unit(unit) = self.remains().manager? else { return None };
@@ -33,6 +45,20 @@ impl Config {
             if runs { Ok(true) } else { unit.start().await.map(|()| false) }
         };
         Some(Box::pin(start).await)
+    }
+
+    /// Does the work on the member's data that must precede `launch`, such as raising etcd's revision.
+    /// This call blocks.
+    ///
+    /// # Errors
+    /// The reason why the member must not start, with the next step.
+    pub fn prepare_start(&self, launch: &Launch) -> Result<(), String> {
+        for system in systems::profiles() {
+            if let Some((check, data)) = system.start.as_ref().zip(system.data_dir(&self.adapter)) {
+                check.prepare(launch, &file::parent(&self.file).join(data))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the member, if commands control it.

@@ -1,12 +1,16 @@
-//! A reader of bbolt files. It takes no lock and writes nothing.
+//! A reader of bbolt files. It takes no lock, and only a [`Transaction`] writes.
 //!
 //! bbolt never overwrites a page of its newest transaction. A read is therefore consistent, even
 //! beside a running writer, if the newest transaction is the same before and after it.
+
+mod write;
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
+
+pub(crate) use self::write::Transaction;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -36,6 +40,8 @@ struct Meta {
     transaction: u64,
     page_size: u64,
     root: u64,
+    /// The id of the first page after those in use.
+    end: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -172,7 +178,8 @@ impl Bolt {
         self.length / self.meta.page_size
     }
 
-    fn root_of(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+    /// Returns the entry of a top-level bucket in the root.
+    fn header_of(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let mut header = None;
         let mut find = |key: &[u8], value: &[u8]| {
             if key == name.as_bytes() {
@@ -181,7 +188,11 @@ impl Bolt {
             Ok(())
         };
         self.walk(&self.page(self.meta.root)?, Range::All, 0, &mut self.pages(), &mut find)?;
-        let Some(header) = header else { return Ok(None) };
+        Ok(header)
+    }
+
+    fn root_of(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
+        let Some(header) = self.header_of(name)? else { return Ok(None) };
         Ok(Some(match u64::from_ne_bytes(bytes(&header, 0)?) {
             // A small bucket is stored inline.
             0 => header.get(HEADER..).unwrap_or_default().to_vec(),
@@ -266,12 +277,21 @@ fn meta(file: &File, offset: u64) -> io::Result<Option<Meta>> {
         |at| bytes(&meta, at).map(u32::from_ne_bytes),
         |at| bytes(&meta, at).map(u64::from_ne_bytes),
     );
-    let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
-    let checksum = meta[..56].iter().fold(0xcbf2_9ce4_8422_2325, fnv);
     let page_size = u64::from(small(8)?);
-    let is_valid = (small(0)?, small(4)?, large(56)?) == (MAGIC, VERSION, checksum)
+    let is_valid = (small(0)?, small(4)?, large(56)?) == (MAGIC, VERSION, checksum(&meta[..56]))
         && (512..=1 << 20).contains(&page_size);
-    Ok(is_valid.then_some(Meta { transaction: large(48)?, page_size, root: large(16)? }))
+    Ok(is_valid.then_some(Meta {
+        transaction: large(48)?,
+        page_size,
+        root: large(16)?,
+        end: large(40)?,
+    }))
+}
+
+/// Computes the FNV-1a hash that ends a meta page.
+fn checksum(fields: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    fields.iter().fold(0xcbf2_9ce4_8422_2325, step)
 }
 
 fn bytes<const N: usize>(from: &[u8], at: usize) -> io::Result<[u8; N]> {

@@ -17,4 +17,5 @@ pub(crate) mod systemd_bus;
 pub(crate) mod systemd_unit;
 pub(crate) mod text;
 pub(crate) mod undo_timer;
+pub(crate) mod unit_environment;
 pub(crate) mod wait;

@@ -121,7 +121,10 @@ impl Remains {
     /// Returns those of the member of `site`. `tables` are the agent's `[adapter]` tables.
     pub(crate) fn of(site: &Site<'_>, tables: &BTreeMap<String, config::Value>) -> Self {
         let process = site.supervisor().map(|it| Manager::Process(Box::new(it)));
-        let unit = || tables.get("systemd").and_then(unit_in).map(Manager::Unit);
+        let unit = || {
+            let agent_dir = Some(site.data_dir.to_owned());
+            Some(Manager::Unit(MemberUnit { agent_dir, ..unit_in(tables.get("systemd")?)? }))
+        };
         let commands =
             || Some(Manager::Commands(Box::new(MemberCommands::of(site, tables.get(TABLE)?)?)));
         let manager = process.or_else(unit).or_else(commands);

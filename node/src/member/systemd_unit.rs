@@ -1,17 +1,17 @@
 //! The member's own systemd unit, for adapters that stop and start it within an action.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_platform::file;
+use quorate_platform::blocking;
 use tokio::time::Instant;
 use zbus::{OwnedObjectPath, OwnedVariant};
 
 use super::systemd_bus::{
     BusFailed, CALL, SERVICE, State, UNIT, call, connect, property, reset_failed, send, within,
 };
+use super::unit_environment::{self, Variables};
 use super::wait::Wait;
 use crate::host::last_run::Ending;
 use crate::host::launch::Launch;
@@ -29,6 +29,8 @@ type Exec = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 pub(crate) struct MemberUnit {
     pub(crate) address: String,
     pub(crate) name: String,
+    /// The directory with the record of the unit's variables.
+    pub(crate) agent_dir: Option<PathBuf>,
 }
 
 pub(crate) fn system_bus() -> String {
@@ -39,7 +41,8 @@ pub(crate) fn system_bus() -> String {
 pub(crate) fn unit_in(table: &config::Value) -> Option<MemberUnit> {
     let mut keys = table.clone().into_table().ok()?;
     let mut text = |key: &str| keys.remove(key)?.into_string().ok();
-    Some(MemberUnit { name: text("unit")?, address: text("address").unwrap_or_else(system_bus) })
+    let address = text("address").unwrap_or_else(system_bus);
+    Some(MemberUnit { name: text("unit")?, address, agent_dir: None })
 }
 
 /// The properties of a service that explain its last exit.
@@ -199,7 +202,7 @@ impl MemberUnit {
         }
     }
 
-    /// Reads `ExecStart=` with the unit's environment. Unreadable environment files are skipped.
+    /// Reads `ExecStart=` with the unit's environment.
     pub(crate) async fn command(&self) -> Result<Launch, String> {
         let read = async {
             let bus = connect(&self.address).await?;
@@ -211,25 +214,46 @@ impl MemberUnit {
             let directory: String = property(&bus, &path, SERVICE, "WorkingDirectory").await?;
             Ok((commands, lines, files, directory))
         };
-        let (commands, mut lines, files, directory) = self.ask("read", read).await?;
-        for (path, _) in files {
-            let read = move || file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default();
-            let text = quorate_platform::blocking::on_a_thread(read).await.unwrap_or_default();
-            lines.extend(text.lines().map(str::to_owned));
-        }
-        let variables: BTreeMap<&str, &str> = lines
-            .iter()
-            .filter_map(|line| line.trim().split_once('='))
-            .filter(|(name, _)| !name.starts_with(['#', ';']))
-            .map(|(name, value)| (name.trim(), value.trim().trim_matches(['"', '\''])))
-            .collect();
+        let (commands, lines, files, directory) = self.ask("read", read).await?;
         let words = commands.into_iter().next().map(|exec| exec.1).unwrap_or_default();
-        let command: Vec<String> = words.iter().flat_map(|word| expand(word, &variables)).collect();
-        let environment =
-            variables.iter().map(|(name, value)| (OsString::from(name), OsString::from(value)));
+        let assigned = lines.iter().filter_map(|line| line.split_once('='));
+        let mut environment: Variables =
+            assigned.map(|(name, value)| (name.into(), value.into())).collect();
+        if !files.is_empty() {
+            let paths = files.into_iter().map(|(path, _)| path).collect();
+            let has_gate = words.iter().any(|word| word == "gate");
+            environment.extend(self.variables_of(paths, has_gate).await?);
+        }
+        let command: Vec<String> =
+            words.iter().flat_map(|word| expand(word, &environment)).collect();
         let directory = directory.trim_start_matches(['!', '-']);
         let directory = PathBuf::from(if directory.is_empty() { "/" } else { directory });
         Ok(Launch::new(command, environment, Some(directory)))
+    }
+
+    /// Returns the variables of the environment files at `paths`, or else those of the unit's last start.
+    async fn variables_of(&self, paths: Vec<String>, has_gate: bool) -> Result<Variables, String> {
+        let read = blocking::on_a_thread(move || unit_environment::read_files(&paths));
+        let why = match read.await.map_err(|stopped| stopped.to_string())? {
+            Ok(variables) => return Ok(variables),
+            Err(why) => why,
+        };
+        let (pid, directory) = (self.process().await?, self.agent_dir.clone());
+        let observed = blocking::on_a_thread(move || {
+            let directory = directory?;
+            let recorded = unit_environment::recorded(&directory);
+            // A gate changes variables for one start, so its record comes before the process.
+            let pid = pid.filter(|_| !(has_gate && recorded.is_some()));
+            let running = pid.and_then(Launch::of_process).filter(|it| !it.environment.is_empty());
+            running.map(|launch| unit_environment::record(&directory, &launch)).or(recorded)
+        });
+        observed.await.ok().flatten().ok_or_else(|| {
+            format!(
+                "{why}, and the agent has seen no start of {name}; run `systemctl start {name}` \
+                 once, even if its gate refuses, or let the agent's user read that file",
+                name = self.name
+            )
+        })
     }
 
     /// Returns whether `ExecCondition=` or `ExecStartPre=` runs the gate and obeys its refusal.
@@ -260,14 +284,15 @@ impl MemberUnit {
 }
 
 /// Expands a word as systemd does: `$NAME` into words, `${NAME}` in place.
-fn expand(word: &str, variables: &BTreeMap<&str, &str>) -> Vec<String> {
+fn expand(word: &str, variables: &Variables) -> Vec<String> {
     if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
-        let value = variables.get(name).copied().unwrap_or_default();
-        return value.split_whitespace().map(str::to_owned).collect();
+        let value = variables.get(OsStr::new(name)).map(|it| it.to_string_lossy());
+        return value.unwrap_or_default().split_whitespace().map(str::to_owned).collect();
     }
-    let replace =
-        |word: String, (name, value): (&&str, &&str)| word.replace(&format!("${{{name}}}"), value);
-    vec![variables.iter().fold(word.to_owned(), replace)]
+    let expanded = variables.iter().fold(word.to_owned(), |word, (name, value)| {
+        word.replace(&format!("${{{}}}", name.to_string_lossy()), &value.to_string_lossy())
+    });
+    vec![expanded]
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(crate) use self::member::{GATE_CONFIG, quoted, url};
 pub(crate) use self::start::{AloneSetting, Founding, JoinRefused, StartCheck};
 pub(crate) use self::template::SYSTEM_FILE;
 pub(crate) use self::template::reserve;
-pub use self::template::{Include, SETUP_FILE, Template};
+pub use self::template::{Include, MAKE_CERTIFICATES, MEMBER_TLS, SETUP_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
 use crate::member::service::Service;
 use crate::member::site::Site;
@@ -166,7 +166,7 @@ pub struct Declaration {
     pub(crate) preferred_method: Option<Cow<'static, str>>,
     /// Whether a lost member's agent brings it back with `proposal create rejoin` alone.
     pub rejoins: bool,
-    /// The parameter that keeps the survivor from reusing the positions of lost writes.
+    /// The parameter for the least distance by which the survivor's position is raised.
     pub bump: Option<Bump>,
 }
 
@@ -185,8 +185,6 @@ pub struct Bump {
     pub param: Cow<'static, str>,
     /// Its greatest value.
     pub max: u64,
-    /// The warning for a declaration without it.
-    pub warning: String,
 }
 
 #[cfg(test)]

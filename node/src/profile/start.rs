@@ -31,6 +31,11 @@ pub(crate) trait StartCheck: Debug + Send + Sync {
     fn founding(&self, _launch: &Launch, _directory: &Path) -> io::Result<Option<Founding>> {
         Ok(None)
     }
+
+    /// Does the work on the directory `data` that must precede a start which the gate has allowed.
+    fn prepare(&self, _launch: &Launch, _data: &Path) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// The new cluster of a start without data.

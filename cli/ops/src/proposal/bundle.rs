@@ -365,8 +365,6 @@ impl Bundle {
         if !self.overrides.are_valid(proposal, charter) {
             return Err(wrong("has an invalid override"));
         }
-        let line = charter.cluster(&proposal.cluster);
-        let bump = line.and_then(|line| systems::declaration(line.adapter.as_str())?.bump.as_ref());
         let all = self.known.of(charter, &proposal.cluster);
         let ((kept, Weighed { loss, extent, .. }), accepted) =
             (loss_of(&all, &declaration.survivor, self.is_left_behind), AcceptedLoss::of(proposal));
@@ -386,9 +384,6 @@ impl Bundle {
             format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
         });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
-        // Only the survivor's agent knows whether its host can bump, so the option is not advised.
-        let reused = bump.filter(|it| proposal.single(&it.param).is_none());
-        let reused = reused.map(|it| it.warning.clone());
         Ok(Review {
             loss,
             extent,
@@ -398,7 +393,7 @@ impl Bundle {
             positions: positions.collect(),
             approved_by,
             overrides: self.overrides.rules().into_iter().collect(),
-            warnings: [behind, unread, too_low, reused].into_iter().flatten().collect(),
+            warnings: [behind, unread, too_low].into_iter().flatten().collect(),
         })
     }
 

@@ -77,18 +77,18 @@ impl Launch {
 
     /// Reads the command and environment of a running process, if this user may.
     pub(crate) fn of_process(pid: u32) -> Option<Self> {
-        let words = |file: &str| -> Option<Vec<Vec<u8>>> {
-            let bytes = file::read(format!("/proc/{pid}/{file}"), file::SYSTEM_BYTES_MAX).ok()?;
-            Some(bytes.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect())
-        };
-        let variable = |mut word: Vec<u8>| {
-            let value = word.split_off(word.iter().position(|byte| *byte == b'=')? + 1);
-            word.pop();
-            Some((OsString::from_vec(word), OsString::from_vec(value)))
-        };
-        let command = words("cmdline")?.into_iter().map(OsString::from_vec);
-        let environment = words("environ").unwrap_or_default().into_iter().filter_map(variable);
-        Some(Self::new(command, environment, None))
+        let read = |name: &str| file::read(format!("/proc/{pid}/{name}"), file::SYSTEM_BYTES_MAX);
+        let (words, variables) = (read("cmdline").ok()?, read("environ").unwrap_or_default());
+        let command = words.split(|byte| *byte == 0).map(|word| OsString::from_vec(word.to_vec()));
+        Some(Self::new(command, Self::variables_in(&variables), None))
+    }
+
+    /// Parses assignments that zero bytes separate.
+    pub(crate) fn variables_in(bytes: &[u8]) -> impl Iterator<Item = (OsString, OsString)> {
+        bytes.split(|byte| *byte == 0).filter_map(|word| {
+            let mut parts = word.splitn(2, |byte| *byte == b'=').map(<[u8]>::to_vec);
+            Some((OsString::from_vec(parts.next()?), OsString::from_vec(parts.next()?)))
+        })
     }
 
     /// Returns the part of the command behind `quorate gate … --`, if it has a gate.
@@ -156,20 +156,26 @@ impl Launch {
 
     /// Replaces this process with the command. Returns only on failure.
     pub fn exec(&self) -> io::Error {
+        match self.to_command() {
+            Ok(mut command) => command.exec(),
+            Err(error) => error,
+        }
+    }
+
+    /// Returns the command, and lets it inherit its configuration file.
+    pub(crate) fn to_command(&self) -> io::Result<Command> {
         let Some((program, arguments)) = self.command.split_first() else {
-            return io::Error::other("the command is empty");
+            return Err(io::Error::other("the command is empty"));
         };
-        if let Some(file) = &self.inherited
-            && let Err(errno) = rustix::io::fcntl_setfd(&**file, rustix::io::FdFlags::empty())
-        {
-            return errno.into();
+        if let Some(file) = &self.inherited {
+            rustix::io::fcntl_setfd(&**file, rustix::io::FdFlags::empty())?;
         }
         let mut command = Command::new(program);
         command.args(arguments).env_clear().envs(&self.environment);
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
-        command.exec()
+        Ok(command)
     }
 
     /// Returns the command's first word.

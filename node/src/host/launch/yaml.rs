@@ -70,10 +70,19 @@ impl Document {
         scalars.filter(|text| !text.is_empty()).collect()
     }
 
-    /// Replaces a top-level key. `true` and `false` become booleans, other values text.
+    /// Returns whether the value of a top-level key is a map.
+    pub(crate) fn has_table(&self, name: &str) -> bool {
+        self.0.iter().any(|(key, it)| key.eq_ignore_ascii_case(name) && matches!(it, Node::Map(_)))
+    }
+
+    /// Replaces a top-level key by a boolean, a number or text. An empty value removes the key.
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.0.retain(|(key, _)| !key.eq_ignore_ascii_case(name));
-        let scalar = Scalar { text: value.to_owned(), is_plain: matches!(value, "true" | "false") };
+        if value.is_empty() {
+            return;
+        }
+        let is_plain = matches!(value, "true" | "false") || value.parse::<u64>().is_ok();
+        let scalar = Scalar { text: value.to_owned(), is_plain };
         self.0.push((name.to_owned(), Node::Scalar(scalar)));
     }
 }

@@ -261,7 +261,8 @@ impl SystemdAdapter {
         let wait = Wait::at_most(grace, POLL);
         while self.state(unit).await.is_ok_and(|now| now.pid == pid && now.is_changing()) {
             if !wait.again().await {
-                let unit = MemberUnit { address: self.address.clone(), name: unit.name.clone() };
+                let (address, name) = (self.address.clone(), unit.name.clone());
+                let unit = MemberUnit { address, name, agent_dir: None };
                 // The stop may have woken it, so that it now saves its data.
                 if self.is_hung() {
                     unit.kill().await;

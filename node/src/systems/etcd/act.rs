@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::remediation::Kind;
 
 use crate::action::{Action, PrepareRefused};
@@ -10,7 +11,7 @@ use crate::action::{Action, PrepareRefused};
 const METHOD: &str = "force-new-cluster";
 /// The method that starts it on a backup.
 const RESTORE: &str = "restore";
-/// The parameter that asks for a higher revision.
+/// The parameter for the least distance by which the revision is raised.
 pub(super) const BUMP: &str = "bump-revision";
 pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
@@ -34,8 +35,8 @@ pub(super) struct Declaration {
     pub(super) fenced: BTreeSet<String>,
     /// `param height <member> <revision>`: the newest revision its agent has witnessed.
     pub(super) heights: BTreeMap<String, i64>,
-    /// `param bump-revision`: the number added to the survivor's revision.
-    pub(super) bump: Option<i64>,
+    /// The least distance by which the revision is raised; `None` if the declaration gives nothing up.
+    pub(super) raise: Option<i64>,
     /// Whether the survivor starts on a backup.
     pub(super) restores: bool,
 }
@@ -96,12 +97,15 @@ fn declared(action: &Action) -> Result<Declaration, PrepareRefused> {
     }
     let advice = format!("give a number from 1 to {BUMP_MAX}");
     let bump = action.param(BUMP).map(|_| action.number(BUMP, 1..=BUMP_MAX, &advice));
+    // With no loss accepted, the survivor starts only if it holds every revision that a client has seen.
+    let may_lose =
+        restores || AcceptedLoss::among(&action.params) != AcceptedLoss::UpTo(Loss::NONE);
     Ok(Declaration {
         survivor: action.required("survivor")?.to_owned(),
         dead: named("dead"),
         fenced: named("fenced"),
         heights,
-        bump: bump.transpose()?,
+        raise: bump.transpose()?.or(may_lose.then_some(1)),
         restores,
     })
 }

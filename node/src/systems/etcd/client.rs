@@ -52,22 +52,20 @@ pub(super) enum CallFailed {
     LoginPending(Box<Self>),
 }
 
-/// An error of etcd that only its text identifies, because the codes differ between versions.
+/// An error that shares its code with others, or that some versions send without a code. etcd's own
+/// client identifies such an error by its text too.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum EtcdError {
-    AuthDisabled,
     Compacted,
     /// etcd wants a login, or another one.
     LoginNeeded,
-    NoLeader,
-    UnknownMember,
+    MemberRemoved,
     WrongPassword,
 }
 
 impl EtcdError {
     const fn texts(self) -> &'static [&'static str] {
         match self {
-            Self::AuthDisabled => &["authentication is not enabled"],
             Self::Compacted => &["compacted"],
             Self::LoginNeeded => &[
                 "user name is empty",
@@ -77,8 +75,7 @@ impl EtcdError {
                 "auth store is old",
                 "permission denied",
             ],
-            Self::NoLeader => &["no leader"],
-            Self::UnknownMember => &["member not found", "ID removed"],
+            Self::MemberRemoved => &["ID removed"],
             Self::WrongPassword => &["authentication failed"],
         }
     }
@@ -104,7 +101,9 @@ impl CallFailed {
 
     /// Returns whether etcd wants a login, or another one. Some versions report this with other codes.
     pub(super) fn is_denied(&self) -> bool {
-        self.has(Code::PermissionDenied) || self.is(EtcdError::LoginNeeded)
+        self.has(Code::PermissionDenied)
+            || self.has(Code::Unauthenticated)
+            || self.is(EtcdError::LoginNeeded)
     }
 
     pub(super) fn has(&self, wanted: Code) -> bool {
@@ -280,7 +279,8 @@ impl Client {
                 });
                 Ok(())
             }
-            Err(failed) if failed.is(EtcdError::AuthDisabled) => Ok(()),
+            // Authentication is turned off.
+            Err(failed) if failed.has(Code::FailedPrecondition) => Ok(()),
             Err(failed) => {
                 if failed.is(EtcdError::WrongPassword) {
                     self.session.send_modify(|session| {
@@ -350,7 +350,7 @@ impl Client {
         };
         match self.once(Instant::now() + deadline, ask).await {
             Ok(status) => Ok(status.leader != 0),
-            Err(failed) if failed.is(EtcdError::NoLeader) => Ok(false),
+            Err(failed) if failed.has(Code::Unavailable) => Ok(false),
             Err(failed) if failed.is_denied() => Ok(true),
             Err(failed) => Err(failed),
         }
@@ -407,17 +407,43 @@ impl Client {
 
     /// Waits until the member has applied all that a quorum confirms as committed.
     ///
-    /// etcd checks permissions after that wait, so a denial proves it too, and no token is sent. A login
-    /// would add a Raft entry, and a token from before a restore would block the call.
-    pub(super) async fn catch_up(&self, deadline: Duration) -> Result<(), CallFailed> {
+    /// etcd checks permissions after that wait, so a denial proves it too. But etcd logs an error for each
+    /// read by a certificate that names no user. From `version` 3.5 on, the member list waits in the same
+    /// way and logs nothing. Before, the read carries the agent's login.
+    pub(super) async fn catch_up(
+        &self,
+        version: &str,
+        deadline: Duration,
+    ) -> Result<(), CallFailed> {
         let end = Instant::now() + deadline;
-        let ask = |channel: Channel| async move {
+        if !version.starts_with("3.4.") {
+            let ask = |channel| {
+                let anonymous = InterceptedService::new(channel, Authorization::default());
+                let request = CurrentMembersRequest { linearizable: true };
+                unary(anonymous, "/etcdserverpb.Cluster/MemberList", request)
+            };
+            let answer = Box::pin(self.server.grpc(deadline, ask)).await;
+            return answer.map(drop).map_err(|failure| CallFailed::of(failure, end));
+        }
+        let ask = |connection| async move {
             let key = b"quorate/verify/".to_vec();
             let one = RangeRequest { key, count_only: true, ..RangeRequest::default() };
-            KvClient::new(channel).range(one).await
+            KvClient::new(connection).range(one).await
         };
-        let answer = Box::pin(self.server.grpc(deadline, ask)).await;
-        answer.map(drop).map_err(|failure| CallFailed::of(failure, end))
+        let answer = self.once(end, ask).await.map(drop);
+        let has_token = self.session.borrow().token.is_some();
+        match &answer {
+            // The user may not read the key, which another login would not change.
+            Err(failed) if has_token && failed.has(Code::PermissionDenied) => {}
+            // The login goes on by itself, and serves the next reading.
+            Err(failed) if failed.is_denied() && self.server.access().has_auth() => {
+                let _pending = self.log_in(Instant::now()).await;
+            }
+            // A token from before a restore blocks every call.
+            Err(CallFailed::Silent { .. }) => self.log_out(),
+            Ok(()) | Err(_) => {}
+        }
+        answer
     }
 
     /// Reads each of `keys` from this member's own data at `revision`, or at the newest for 0.
@@ -559,6 +585,12 @@ struct MemberUpdateRequest {
     id: u64,
     #[prost(string, repeated, tag = "2")]
     peer_urls: Vec<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct CurrentMembersRequest {
+    #[prost(bool, tag = "1")]
+    linearizable: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

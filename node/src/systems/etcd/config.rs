@@ -47,7 +47,7 @@ struct EtcdTable {
     forensic_dir: PathBuf,
     #[serde(default)]
     peers: BTreeMap<String, String>,
-    /// The `etcdutl` or `etcdctl` that bumps revisions.
+    /// The `etcdutl` or `etcdctl` that restores backups.
     restore_program: Option<PathBuf>,
 }
 

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! every precondition holds ─► stop ─► forensic copy ─► the others are still silent
-//!     ─► one permission offered ─► complete the log ─► start through the gate
-//!     ─► it is the only voter and leads ─► correct its peer URL, free space, bump the revision (if needed)
+//!     ─► one permission offered ─► complete the log ─► start through the gate, which raises the revision
+//!     ─► it is the only voter and leads ─► correct its peer URL, free space (if needed)
 //!     ─► it holds the witness's keys and takes a write
 //! ```
 //!
@@ -19,10 +19,10 @@ use tonic::Code;
 
 use super::act::Declaration;
 use super::client::CallFailed;
+use super::intact::is_compacted;
 use super::measure::{KeyspaceSummary, MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{Execution, Measure, MeasuredEffect, Order, Precondition, Prepared, Witness};
-use crate::host::held::exclude_starts;
 use crate::member::service::Service;
 use crate::member::text::list;
 use crate::member::wait::Wait;
@@ -52,22 +52,28 @@ impl EtcdAdapter {
         };
         let copies = Box::pin(self.copies_with_log()).await;
         let survivor = Survivor { service, copies: &copies, permits: &self.permits };
-        let kept = self.data_to_keep(revision_of(&prepared.witness).unwrap_or(0)).await;
+        let revision = revision_of(&prepared.witness).unwrap_or(0);
+        let kept = self.data_to_keep(revision).await;
+        let raise = match declared.raise {
+            Some(least) => Some(self.choose_raise(revision, least).await),
+            None => None,
+        };
         let recover = async {
             let silent = self.silent(declared.ended().collect(), ASK);
             let start = |end| async move {
+                raise.map_or(Ok(()), |raise| raise.request(&self.copies.data_dir))?;
                 let log = self.complete_log().await;
                 self.start_and_lead(service, end).await.map(|alone| (alone, log))
             };
             match survivor.start_alone(order, STOP_GRACE, silent, start).await {
                 Ok(((mut alone, log), done)) => {
+                    self.note_fork(kept, raise, order).await;
                     let moved = self.correct_peer_urls(&mut alone).await;
+                    let raised = raise.map(|raise| format!("revision raised by {}", raise.by));
                     let done: Vec<String> =
-                        [Some(done), log, moved].into_iter().flatten().collect();
+                        [Some(done), log, raised, moved].into_iter().flatten().collect();
                     let done = done.join("; ");
-                    let repaired = self.repair(service, declared.bump, prepared, &alone, end).await;
-                    self.note_fork(kept, order).await;
-                    match repaired {
+                    match self.repair(service, prepared, &alone, end).await {
                         Ok(more) => Execution::applied(format!("{done}{more}")),
                         Err(why) => Execution::failed(format!("{done}; {why}")),
                     }
@@ -75,7 +81,7 @@ impl EtcdAdapter {
                 Err(failed) if failed.answer == Answer::Failed => failed,
                 // It may have started alone.
                 Err(unknown) => {
-                    self.note_fork(kept, order).await;
+                    self.note_fork(kept, raise, order).await;
                     unknown
                 }
             }
@@ -141,12 +147,10 @@ impl EtcdAdapter {
         }
     }
 
-    /// Frees space and bumps the revision where needed. Both discard history, so the keys are
-    /// compared with the witness first.
+    /// Frees space where needed. That discards history, so the keys are compared with the witness first.
     pub(super) async fn repair(
         &self,
         service: &Service,
-        bump: Option<i64>,
         prepared: &Prepared,
         alone: &MemberState,
         end: Instant,
@@ -154,29 +158,13 @@ impl EtcdAdapter {
         let written = self.write(prepared).await;
         let is_full = written.is_err_and(|failed| failed.has(Code::ResourceExhausted));
         let was = KeyspaceSummary::of_witness(&prepared.witness);
-        let Some(was) = was.filter(|_| is_full || bump.is_some()) else {
+        let Some(was) = was.filter(|_| is_full) else {
             return Ok(String::new());
         };
         let within = end.saturating_duration_since(Instant::now());
         let held = self.holds(was, alone.revision, within).await.map_err(|(_, why)| why)?;
-        let mut done = format!("; {held}");
-        if is_full {
-            let freed = self.free_space(&service.launch().await?, end).await;
-            done += &format!("; {}", freed.map_err(|it| format!("cannot free space: {it}"))?);
-        }
-        if let Some(by) = bump {
-            // The gate is open by now, and a manager may be slow to notice the stop.
-            let delay = self.agent_dir.as_deref().and_then(|it| exclude_starts(it).ok()?);
-            // An orderly shutdown commits the store; the restore does not read the write-ahead log.
-            service.stop().await?;
-            let bumped = self.bump(service, alone, by, end).await;
-            drop(delay);
-            self.own.log_out();
-            self.start_and_lead(service, end).await?;
-            bumped.map_err(|why| format!("the revision was not bumped: {why}"))?;
-            done += &format!("; revision bumped by {by}");
-        }
-        Ok(done)
+        let freed = self.free_space(&service.launch().await?, end).await;
+        Ok(format!("; {held}; {}", freed.map_err(|it| format!("cannot free space: {it}"))?))
     }
 
     /// Verifies that the survivor is the only voter, holds the witness's keys and takes a write.
@@ -254,22 +242,37 @@ impl EtcdAdapter {
         if let Some(beside) = self.beside(declared).await {
             return beside;
         }
-        let is_bumped = now.revision >= was.revision.saturating_add(declared.bump.unwrap_or(0));
         match self.write(prepared).await {
-            Ok(true) if is_bumped => {
+            Ok(true) => self.reused_revisions(declared, was, now).await.unwrap_or_else(|| {
                 (Effect::Effective, format!("the only voter, and it takes writes; {compared}"))
-            }
-            Ok(true) => {
-                let why =
-                    "it takes writes, but its revision was not bumped; restart etcd's clients";
-                (Effect::Ineffective, why.to_owned())
-            }
+            }),
             Ok(false) => (Effect::Ineffective, "what was written is not what is read".to_owned()),
             Err(failed) if failed.has(Code::ResourceExhausted) => {
                 let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
                 (Effect::Ineffective, format!("it leads, but refuses writes: {failed}; {next}"))
             }
             Err(failed) => (Effect::Inconclusive, format!("the test write failed: {failed}")),
+        }
+    }
+
+    /// Checks that a client which resumes at an old revision gets an error, if the declaration needs that.
+    async fn reused_revisions(
+        &self,
+        declared: &Declaration,
+        was: KeyspaceSummary,
+        now: &MemberState,
+    ) -> Option<(Effect, String)> {
+        let is_far_enough = now.revision >= was.revision.saturating_add(declared.raise?);
+        match self.own.get(&[b"quorate/verify/"], was.revision, WRITE).await {
+            Err(failed) if !is_compacted(&failed) => {
+                Some((Effect::Inconclusive, format!("an old revision cannot be read: {failed}")))
+            }
+            Err(_) if is_far_enough => None,
+            Ok(_) | Err(_) => {
+                let why = "its revision was not raised, so clients may miss changes; restart etcd's \
+                           clients, and give the gate the agent's version of quorate";
+                Some((Effect::Ineffective, why.to_owned()))
+            }
         }
     }
 

@@ -159,7 +159,7 @@ impl EtcdAdapter {
 }
 
 /// Returns the term and index of the newest Raft snapshot in `folder`.
-fn newest_snapshot(folder: &Path) -> Option<(u64, u64)> {
+pub(super) fn newest_snapshot(folder: &Path) -> Option<(u64, u64)> {
     let parse = |entry: fs::DirEntry| {
         let name = entry.file_name();
         let (term, index) = name.to_str()?.strip_suffix(".snap")?.split_once('-')?;

@@ -1,7 +1,8 @@
 //! The comparison of a recovered member's keys with its witness.
 //!
 //! The count and etcd's hash at the witness's revision cover every key. A compaction makes the hash
-//! incomparable or the revision unreadable; sampled keys are then compared one by one.
+//! incomparable or the revision unreadable; sampled keys are then compared one by one. After a raise of the
+//! revision, the count and the hash come from the store's file, and the samples show that etcd serves it.
 
 use std::time::Duration;
 
@@ -39,8 +40,9 @@ impl EtcdAdapter {
         let keys = match self.own.keys(at, each).await {
             Ok(keys) => keys,
             Err(failed) if is_compacted(&failed) => {
+                let stored = self.compare_store(was).await?;
                 let sampled = self.compare_samples(was, 0, each).await?;
-                return Ok(format!("revision {at} is compacted; {sampled}"));
+                return Ok(format!("{stored}; {sampled}"));
             }
             Err(failed) => return Err(doubt(format!("revision {at} cannot be read: {failed}"))),
         };
@@ -63,6 +65,24 @@ impl EtcdAdapter {
         }
         let sampled = self.compare_samples(was, at, each).await?;
         Ok(format!("{keys} keys at revision {at} as before, no comparable hash; {sampled}"))
+    }
+
+    /// Compares the keys of a revision that etcd no longer serves, if its store still has them.
+    async fn compare_store(&self, was: KeyspaceSummary) -> Comparison {
+        let KeyspaceSummary { revision: at, keys, hash } = was;
+        // A compaction from before the witness may have gone on during the scan.
+        let is_hash_exact = hash.is_some_and(|(_, compacted)| compacted <= 0);
+        match self.store.earlier(was).await {
+            Some(now) if now == was => {
+                Ok(format!("all {keys} keys of revision {at} have the witness's hash"))
+            }
+            Some(now) if now.keys != keys || is_hash_exact => {
+                let lost =
+                    format!("{keys} keys at revision {at} before, and {} others now", now.keys);
+                Err((Effect::Harmful, lost))
+            }
+            Some(_) | None => Ok(format!("revision {at} is compacted")),
+        }
     }
 
     /// Compares sampled keys at the witness's revision `at`, or for 0 at the newest one.

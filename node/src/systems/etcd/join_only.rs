@@ -22,6 +22,9 @@ const FILE: &str = ".quorate-join";
 const HEADER: &str = "quorate-join/v1\ninitial-cluster ";
 const BYTES_MAX: u64 = 64 << 10;
 const STATE: &str = "initial-cluster-state";
+/// The settings of the discovery services. A configuration file has those of 3.6 in the last one.
+const DISCOVERY: [&str; 5] =
+    ["discovery", "discovery-srv", "discovery-endpoints", "discovery-token", "discovery-config"];
 
 /// Returns the start of a readmitted member on `directory`, unless it would bootstrap.
 pub(super) fn check(launch: Launch, directory: &Path) -> Result<Launch, JoinRefused> {
@@ -58,8 +61,7 @@ pub(super) fn founding(launch: &Launch, directory: &Path) -> io::Result<Option<F
     let cluster = settings.get("initial-cluster").unwrap_or_default();
     let names: BTreeSet<&str> =
         cluster.split(',').filter_map(|entry| Some(entry.split_once('=')?.0.trim())).collect();
-    let discovers = ["discovery", "discovery-srv", "discovery-token"].map(|it| settings.get(it));
-    let has_others = names.len() > 1 || discovers.iter().any(Option::is_some);
+    let has_others = names.len() > 1 || DISCOVERY.iter().any(|name| settings.has(name));
     Ok(Some(if has_others { Founding::WithOthers } else { Founding::Alone }))
 }
 
@@ -67,8 +69,7 @@ pub(super) fn founding(launch: &Launch, directory: &Path) -> io::Result<Option<F
 pub(super) fn joining(launch: &Launch, cluster: &str) -> Result<Launch, LaunchError> {
     let settings = EtcdSettings::read(launch)?;
     // etcd refuses a member list beside a discovery service.
-    let discovery = ["discovery", "discovery-srv"].into_iter();
-    let unset = discovery.filter(|name| settings.get(name).is_some()).map(|name| (name, ""));
+    let unset = DISCOVERY.into_iter().filter(|name| settings.has(name)).map(|name| (name, ""));
     let changes: Vec<_> =
         unset.chain([("initial-cluster", cluster), (STATE, "existing")]).collect();
     launch.with_etcd_settings(&changes)
@@ -135,5 +136,35 @@ impl JoinFile {
     pub(super) fn remove(&self) -> io::Result<()> {
         std::fs::remove_file(&self.0)?;
         self.0.parent().map_or(Ok(()), quorate_platform::file::sync_directory)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_join_leaves_no_setting_of_a_discovery_service() {
+        let folder = tempfile::tempdir().unwrap();
+        let yaml = "discovery-config:\n  discovery-token: t\n  client:\n    endpoints: [a]\n";
+        std::fs::write(folder.path().join("e.yaml"), yaml).unwrap();
+        for (command, variable) in [
+            ("etcd --discovery-endpoints a,b --name n1 --discovery-token=t", "ETCD_NAME"),
+            ("etcd --discovery-token t", "ETCD_DISCOVERY_ENDPOINTS"),
+            ("etcd --config-file=e.yaml", "ETCD_NAME"),
+        ] {
+            let directory = Some(folder.path().to_owned());
+            let launch =
+                Launch::new(command.split(' '), [(variable.into(), "a".into())], directory);
+            assert_eq!(founding(&launch, folder.path()).unwrap(), Some(Founding::WithOthers));
+
+            let joins = joining(&launch, "n1=x,n2=y").unwrap();
+            let settings = EtcdSettings::read(&joins).unwrap();
+            assert_eq!(settings.get("initial-cluster").as_deref(), Some("n1=x,n2=y"));
+            assert!(!DISCOVERY.iter().any(|name| settings.has(name)), "{command}");
+            // etcd takes an empty `--discovery-endpoints=` for a list of one.
+            let words = joins.words();
+            assert!(!words.iter().any(|it| it.contains("discovery") || it == "a,b"), "{words:?}");
+        }
     }
 }

@@ -38,18 +38,6 @@ impl EtcdAdapter {
                 format!("put etcd and its flags directly into {}", service.command_setting()),
             ));
         }
-        if let Some(folder) = self.separate_wal_dir().await {
-            checks.push(HostCheck::warning(
-                LIMIT,
-                format!(
-                    "with its write-ahead log in {}, this member can be the survivor, but Quorate \
-                     cannot bump its revision, except with a restore",
-                    folder.display()
-                ),
-                "if you need that, stop the member, move the log to member/wal in its data directory, \
-                 and remove wal-dir",
-            ));
-        }
         if self.settings().await.is_some_and(|settings| settings.has_auto_tls()) {
             checks.push(HostCheck::warning(
                 LIMIT,

@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
+use quorate_attest::reading::declared::skip;
 use quorate_attest::reading::weigh::BACKUP_HISTORY;
 use quorate_attest::reading::{Fork, Reading, Role};
 
 use super::EtcdAdapter;
+use super::raise::Raise;
 use super::reading::history;
 use crate::action::Order;
 use crate::reading::ended;
@@ -65,15 +67,18 @@ fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -
 
 impl EtcdAdapter {
     /// Records that `order` has started the member alone on the data `from`.
-    pub(super) async fn note_fork(&self, from: Reading, order: &Order) {
+    pub(super) async fn note_fork(&self, from: Reading, raise: Option<Raise>, order: &Order) {
         let now = match self.own.status(ASK).await {
             Ok(status) => status.header.and_then(|header| history(header.cluster_id)),
             // It may yet answer and take writes.
             Err(_) => from.history.clone(),
         };
         if from.history.is_some() && from.position.is_some() {
-            // A restore or a revision bump gives the cluster a new id.
-            self.lineage.adopt(forked(from, now, order.token.number.get()));
+            // A restore gives the cluster a new id.
+            let mut data = forked(from, now, order.token.number.get());
+            let skipped = |raise: Raise| skip(raise.from.unsigned_abs(), raise.by.unsigned_abs());
+            data.forks.extend(raise.and_then(skipped));
+            self.lineage.adopt(data);
         }
     }
 }

@@ -10,7 +10,7 @@
 //!   disk. [`names`]: the member list there.
 //! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
 //!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
-//!   other members join the survivor.
+//!   other members join the survivor. [`raise`]: keeps it from using a revision again.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
 //! * [`reading`], [`lineage`]: the member's readings, and the forks of its history. [`fault`]: wrong disks.
 //! * [`trouble`], [`idle`], [`etcdctl`]: why a member is out, and the cures. [`voters`]: its member list.
@@ -36,6 +36,7 @@ mod member;
 mod names;
 mod peer_url;
 pub(super) mod profile;
+mod raise;
 mod reading;
 mod rehearse;
 mod repair;
@@ -96,7 +97,11 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
             "`yes` accepts a backup of another deployment",
         )
         .only_with("method", "restore"),
-        Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
+        Parameter::optional(
+            Kind::DeclareDead,
+            act::BUMP,
+            "the least number to add to the revision",
+        ),
         Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
         Parameter::optional(Kind::RemoveMember, "peer-url", "the peer URL of an unstarted member"),
     ],
@@ -351,7 +356,7 @@ impl Adapter for EtcdAdapter {
             return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
         };
         let dead = declared.dead.iter().collect();
-        let mut preflight = if declared.restores {
+        Ok(if declared.restores {
             let examined = self.examine_restore((&declared, action), dead, deadline / 3, true);
             Box::pin(examined).await?.preflight
         } else {
@@ -361,12 +366,7 @@ impl Adapter for EtcdAdapter {
                 Box::pin(self.rehearse_scan(&mut preflight, deadline / 3)).await;
             }
             preflight
-        };
-        if let (None, Some(service)) = (declared.bump, &self.service) {
-            let launch = service.launch().await.unwrap_or_default();
-            preflight.warnings.push(self.reused_revisions(&launch).await);
-        }
-        Ok(preflight)
+        })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -5,9 +5,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use super::repair::STALE_CACHES;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
-use super::{EtcdAdapter, init, join_only};
+use super::{act, init, join_only, raise};
 use crate::host::launch::{Launch, LaunchError};
 use crate::profile::{
     AloneSetting, Bump, Declaration, Founding, JoinRefused, Profile, StartCheck, TestRecipe,
@@ -27,6 +26,7 @@ pub(crate) fn profile() -> Profile {
             "--container",
             "--peer-urls",
             "--server-cert",
+            crate::profile::MAKE_CERTIFICATES,
             "--backup-store",
         ]
         .into(),
@@ -36,11 +36,7 @@ pub(crate) fn profile() -> Profile {
             backup_method: Some("restore".into()),
             preferred_method: None,
             rejoins: true,
-            bump: Some(Bump {
-                param: EtcdAdapter::BUMP_PARAM.into(),
-                max: EtcdAdapter::BUMP_MAX,
-                warning: format!("{STALE_CACHES}; restart them afterwards"),
-            }),
+            bump: Some(Bump { param: act::BUMP.into(), max: act::BUMP_MAX.unsigned_abs() }),
         }),
         test: Some(TestRecipe {
             programs: vec!["etcd".to_owned(), "etcdctl".to_owned()],
@@ -88,6 +84,16 @@ impl StartCheck for Check {
 
     fn founding(&self, launch: &Launch, directory: &Path) -> std::io::Result<Option<Founding>> {
         join_only::founding(launch, directory)
+    }
+
+    fn prepare(&self, launch: &Launch, data: &Path) -> Result<(), String> {
+        raise::before_start(launch, data).map_err(|why| {
+            format!(
+                "cannot raise etcd's revision in {}: {why}; remove the cause that the member's log \
+                 names, and follow `quorate status`",
+                data.display()
+            )
+        })
     }
 }
 

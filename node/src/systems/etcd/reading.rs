@@ -31,6 +31,10 @@ fn sentence(trouble: &Trouble) -> String {
     format!("{}; {}", trouble.detail, trouble.cure)
 }
 
+fn no_leader() -> Option<Trouble> {
+    Trouble::new(cause::NO_PEERS, "it knows no leader", "start or reconnect the other members")
+}
+
 /// Returns the name of the history of the cluster `id`, in hexadecimal.
 pub(super) fn history(id: u64) -> Option<Word> {
     format!("{id:x}").parse().ok().filter(|_| id != 0)
@@ -45,7 +49,7 @@ impl MemberReader for EtcdAdapter {
         let stored = tokio::time::timeout(deadline / 10, self.store.revision()).await;
         let status = match self.own.status(deadline / 2).await {
             Ok(status) => status,
-            Err(failed) => return Box::pin(self.unanswered(&failed)).await,
+            Err(failed) => return Box::pin(self.unanswered(&failed, deadline / 4)).await,
         };
         let log_start = tokio::time::timeout(deadline / 3, Box::pin(self.log_start()));
         let list =
@@ -293,7 +297,7 @@ impl EtcdAdapter {
         Ok(Some(stored).filter(|it| !it.members.is_empty() || it.revision > 1))
     }
 
-    /// Tries the password again whenever etcd's users have changed. A reading needs no login, so a
+    /// Tries the password again whenever etcd's users have changed. A reading may need no login, so a
     /// changed password would otherwise show only in a recovery.
     async fn check_login(&self, deadline: Duration) {
         if self.own.server.access().has_auth()
@@ -309,17 +313,14 @@ impl EtcdAdapter {
     /// Returns why a member that answers is not part of the quorum.
     async fn absence(&self, status: &StatusResponse, end: Instant) -> Option<Trouble> {
         if status.leader == 0 {
-            return Trouble::new(
-                cause::NO_PEERS,
-                "it knows no leader",
-                "start or reconnect the other members",
-            );
+            return no_leader();
         }
         if status.is_learner {
             return Trouble::new("learner", "it is a learner", "promote it once it has caught up");
         }
         // This read passes through the Raft loops of a majority, each of which waits for its log's disk.
-        match self.own.catch_up(end.saturating_duration_since(Instant::now())).await {
+        let left = end.saturating_duration_since(Instant::now());
+        match self.own.catch_up(&status.version, left).await {
             Err(failed) if failed.may_pass() => Trouble::new(
                 cause::BUSY,
                 "it does not keep up with a quorum",
@@ -329,9 +330,9 @@ impl EtcdAdapter {
         }
     }
 
-    /// Reads a member that gives no status. One that was started without a quorum never does, so its
-    /// store is read instead.
-    async fn unanswered(&self, failed: &CallFailed) -> Result<Reading, String> {
+    /// Reads a member that gives no status. One that was started without a quorum never does. From
+    /// 3.5.28 on a status also needs a login, which needs a quorum. In both cases the store is read instead.
+    async fn unanswered(&self, failed: &CallFailed, deadline: Duration) -> Result<Reading, String> {
         let next = match failed {
             CallFailed::Silent { contact: Contact::None, .. } => "start it, or check",
             CallFailed::Silent { .. }
@@ -342,7 +343,10 @@ impl EtcdAdapter {
             "cannot read etcd's status at {}: {failed}; {next} [adapter.etcd] url, tls and auth",
             self.own.server
         );
-        if !matches!(failed, CallFailed::Silent { contact: Contact::Stalled, .. }) {
+        let is_leaderless = !matches!(failed, CallFailed::Silent { .. })
+            && self.own.has_leader(deadline).await == Ok(false);
+        if !is_leaderless && !matches!(failed, CallFailed::Silent { contact: Contact::Stalled, .. })
+        {
             return Err(why);
         }
         let Ok(Some(stored)) = self.stored_data().await else { return Err(why) };
@@ -351,6 +355,11 @@ impl EtcdAdapter {
         let last = self.lineage.last().filter(|last| last.history == reading.history);
         reading.position = reading.position.max(last.and_then(|last| last.position));
         reading.participating = Some(false);
+        if is_leaderless {
+            (reading.role, reading.serving) = (Some(Role::Follower), Some(false));
+            reading.problem = no_leader().as_ref().map(sentence);
+            return Ok(reading);
+        }
         reading.trouble = Box::pin(self.blocked_store()).await.map(Box::new);
         let silent = "it accepts connections and answers none; it waits for a quorum, or hangs";
         reading.problem = Some(reading.trouble.as_deref().map_or(silent.to_owned(), sentence));

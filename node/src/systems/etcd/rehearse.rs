@@ -31,6 +31,8 @@ impl AloneSteps for EtcdAdapter {
             let empty = || format!("{} holds no data", self.copies.data_dir.display());
             return Err(disk.problem.unwrap_or_else(empty));
         }
+        let revision = disk.position.unwrap_or(0).cast_signed();
+        self.choose_raise(revision, 1).await.request(&self.copies.data_dir)?;
         self.complete_log().await;
         self.forget_peers()?;
         Ok(disk.position)

@@ -1,25 +1,19 @@
-//! Work on a survivor around its start alone: completing its log, freeing space, and bumping its revision.
+//! Work on a survivor around its start alone: completing its log, freeing space, and restoring a snapshot.
 
-use std::fs;
 use std::io;
-use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
 use tokio::time::Instant;
 
 use super::client::CallFailed;
 use super::intact::is_compacted;
-use super::measure::MemberState;
 use super::survivor::quota;
 use super::{EtcdAdapter, wal};
 use crate::host::disk_identity::resolved;
-use crate::host::durable::ignore_missing;
 use crate::host::launch::Launch;
 use crate::host::program::{Output, Program, Stdout};
 use crate::member::copies::Copies;
-use crate::member::forensic::STAGING;
 use crate::member::service::Service;
 
 /// The time limit of a tool's `--help`, which may include the start of a container.
@@ -58,14 +52,9 @@ impl RestoreTool {
     }
 }
 
-pub(super) const STALE_CACHES: &str =
-    "clients that cache revisions, such as Kubernetes, may miss changes after the recovery";
-
 impl EtcdAdapter {
     pub(super) async fn wal_dir(&self) -> PathBuf {
-        let set = self.settings().await.and_then(|it| it.path("wal-dir"));
-        // A path that does not exist here may be one inside a container.
-        set.filter(|it| it.exists()).unwrap_or_else(|| self.copies.data_dir.join(wal::WAL))
+        wal::folder(self.settings().await.as_ref(), &self.copies.data_dir)
     }
 
     /// Returns the member's `wal-dir`, unless that is the default.
@@ -138,19 +127,10 @@ impl EtcdAdapter {
         Ok(format!("{done}, NOSPACE alarm cleared"))
     }
 
-    /// Finds a program whose `snapshot restore` can bump revisions.
-    pub(super) async fn restorer(&self, launch: &Launch) -> Result<RestoreTool, String> {
-        self.restore_tool(launch, true).await
-    }
-
     /// Finds a program with `snapshot restore`: the configured one, the one beside etcd in its image
     /// or on this host, or one on the path.
-    pub(super) async fn restore_tool(
-        &self,
-        launch: &Launch,
-        bumps: bool,
-    ) -> Result<RestoreTool, String> {
-        let flag = if bumps { "--bump-revision" } else { "--initial-cluster-token" };
+    pub(super) async fn restore_tool(&self, launch: &Launch) -> Result<RestoreTool, String> {
+        let flag = "--initial-cluster-token";
         let etcd = launch.etcd_program().and_then(|program| launch.find(&program));
         let find = |name: &str| match &etcd {
             // A tool from another directory may write a store of another version.
@@ -181,85 +161,9 @@ impl EtcdAdapter {
                  [adapter.etcd] restore_program"
             ));
         }
-        if !bumps {
-            return Err(
-                "neither etcdutl nor etcdctl is installed beside etcd; install one, or name \
-                        it in [adapter.etcd] restore_program"
-                    .to_owned(),
-            );
-        }
-        Err("no etcdutl or etcdctl with `snapshot restore --bump-revision` is installed beside etcd; \
-             name one in [adapter.etcd] restore_program, or leave bump-revision out and restart \
-             etcd's clients"
+        Err("neither etcdutl nor etcdctl is installed beside etcd; install one, or name it in \
+             [adapter.etcd] restore_program"
             .to_owned())
-    }
-
-    /// Describes what reused revisions do to clients, and the remedy that this installation offers.
-    pub(super) async fn reused_revisions(&self, launch: &Launch) -> String {
-        if self.separate_wal_dir().await.is_some() {
-            return format!("{STALE_CACHES}; restart them afterwards (wal-dir rules out a bump)");
-        }
-        Self::revision_warning(self.restorer(launch).await.is_ok())
-    }
-
-    /// The parameter of a declaration that adds a number to the survivor's revision.
-    pub(crate) const BUMP_PARAM: &'static str = super::act::BUMP;
-    /// The largest value of [`Self::BUMP_PARAM`].
-    pub(crate) const BUMP_MAX: u64 = super::act::BUMP_MAX.unsigned_abs();
-
-    /// Returns the warning for a declaration that does not bump the revision.
-    #[must_use]
-    pub(crate) fn revision_warning(can_bump: bool) -> String {
-        let remedy = if can_bump {
-            "add --param bump-revision=1000000000, or restart them afterwards"
-        } else {
-            "restart them afterwards (the installed etcd cannot bump revisions, which needs a recent \
-             etcdutl beside it)"
-        };
-        format!("{STALE_CACHES}; {remedy}")
-    }
-
-    /// Replaces the store of the stopped member by a restored one with a higher revision.
-    ///
-    /// The exchange is atomic: after a failure or a crash the member has one of the two stores.
-    pub(super) async fn bump(
-        &self,
-        service: &Service,
-        alone: &MemberState,
-        by: i64,
-        end: Instant,
-    ) -> Result<(), String> {
-        let program = self.restorer(&service.launch().await?).await?;
-        let own = alone.voters().next().ok_or("it lists no voter")?;
-        let staged = self.copies.data_dir.join(format!("{STAGING}bump"));
-        let remove = || {
-            ignore_missing(fs::remove_dir_all(&staged))
-                .map_err(|error| format!("cannot remove {}: {error}", staged.display()))
-        };
-        remove()?;
-        let cluster: Vec<String> =
-            own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
-        let paths = [self.store.path.as_path(), Path::new("--data-dir"), &staged];
-        let command = program.restore.args(paths).args([
-            "--skip-hash-check".to_owned(),
-            "--mark-compacted".to_owned(),
-            format!("--bump-revision={by}"),
-            format!("--name={}", own.name),
-            format!("--initial-cluster={}", cluster.join(",")),
-            format!("--initial-advertise-peer-urls={}", own.peer_urls.join(",")),
-            // A cluster id of its own, so that the old members cannot talk to it.
-            format!("--initial-cluster-token=bumped-{:x}-{}", own.id, alone.revision),
-        ]);
-        let restored = run(&command, end.saturating_duration_since(Instant::now())).await;
-        let exchanged = restored.and_then(|_| {
-            let (old, new) = (self.copies.data_dir.join("member"), staged.join("member"));
-            exchange(&old, &new)
-                .map_err(|error| format!("cannot replace {}: {error}", old.display()))
-        });
-        if let Err(why) = remove() {
-            tracing::warn!(why, "delete it by hand");
-        }
-        exchanged
     }
 }
 
@@ -271,23 +175,4 @@ pub(super) fn is_nearly_full(size: u64, quota: u64) -> bool {
 pub(super) async fn run(command: &Program, within: Duration) -> Result<Vec<u8>, String> {
     let output = command.ask(within).await.and_then(Output::answer);
     output.map_err(|why| format!("the restore failed: {why}"))
-}
-
-/// Exchanges two directories, after giving `new` the owner of `old` and syncing it.
-fn exchange(old: &Path, new: &Path) -> io::Result<()> {
-    let owner = fs::metadata(old)?;
-    let mut open = vec![new.to_owned()];
-    while let Some(path) = open.pop() {
-        if fs::metadata(&path)?.uid() != owner.uid() {
-            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        fs::File::open(&path)?.sync_all()?;
-        if path.is_dir() {
-            for entry in fs::read_dir(&path)? {
-                open.push(entry?.path());
-            }
-        }
-    }
-    renameat_with(CWD, old, CWD, new, RenameFlags::EXCHANGE)?;
-    quorate_platform::file::sync_directory(old.parent().unwrap_or(old))
 }

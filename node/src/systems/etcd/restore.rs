@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! every precondition holds ─► fetch the backup, compare it with the witness ─► `snapshot restore`
-//!     ─► stop ─► the others are still silent ─► exchange the data ─► one permission offered
+//!     ─► raise the revision ─► stop ─► the others are still silent ─► exchange the data ─► one permission offered
 //!     ─► start through the gate ─► free space (if needed)
 //!     ─► it is the only voter, holds the backup's keys and takes a write
 //! ```
@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::act::Declaration;
 use super::measure::{KeyspaceSummary, MemberState};
+use super::raise::Raise;
 use super::repair::{is_nearly_full, run};
 use super::settings::EtcdSettings;
 use super::snapshot::{AUTH, voters};
@@ -134,7 +135,7 @@ impl EtcdAdapter {
         }
         let mut backed_up = voters(facts);
         self.name(&mut backed_up).await;
-        let program = self.restore_tool(&launch, declared.bump.is_some()).await;
+        let program = self.restore_tool(&launch).await;
         let seat = self.seat(&launch, &backup);
         if let Ok(Seat { log: Some(log), .. }) = &seat
             && !log.starts_with(resolved(&self.copies.data_dir))
@@ -217,12 +218,12 @@ impl EtcdAdapter {
             Err(why) => Err(why.to_string()),
         };
         let execution = match staged {
-            Ok(kept) => {
+            Ok((kept, raise)) => {
                 match Box::pin(self.start_restored(declared, service, &swap, order)).await {
                     Ok((alone, done)) => {
-                        self.note_fork(kept, order).await;
-                        // A snapshot keeps etcd's alarms. Its revision is already bumped.
-                        let repair = Box::pin(self.repair(service, None, prepared, &alone, end));
+                        self.note_fork(kept, Some(raise), order).await;
+                        // A snapshot keeps etcd's alarms.
+                        let repair = Box::pin(self.repair(service, prepared, &alone, end));
                         match order.unless_abandoned(repair).await.unwrap_or(Ok(String::new())) {
                             Ok(more) => Execution::applied(format!("{done}{more}")),
                             Err(why) => Execution::failed(format!("{done}; {why}")),
@@ -240,8 +241,8 @@ impl EtcdAdapter {
         execution
     }
 
-    /// Checks the preconditions again and builds the new data directory, whose data it returns. The member
-    /// is not touched.
+    /// Checks the preconditions again and builds the new data directory. Returns its data, and the raise of
+    /// its revision. The member is not touched.
     async fn stage(
         &self,
         declared: &Declaration,
@@ -249,7 +250,7 @@ impl EtcdAdapter {
         service: &Service,
         swap: &Swap,
         end: Instant,
-    ) -> Result<Reading, String> {
+    ) -> Result<(Reading, Raise), String> {
         let (action, ended) = (&prepared.action, declared.ended().collect());
         let examined = self.examine_restore((declared, action), ended, ASK, false).await;
         let conditions = examined.map_err(|why| why.to_string())?.preflight.preconditions;
@@ -259,36 +260,36 @@ impl EtcdAdapter {
         let fetched = swap.begin(FETCHED).map_err(failed)?;
         repository.unpack(&backup, Some(&fetched), &self.progress).await?;
         self.progress.step("building the new data directory");
-        // The verification compares samples with this scan if the revision is bumped.
+        // The verification compares samples with this scan.
         let snapshot = self.store.sharing_scans_with(&fetched);
-        if Some(snapshot.scan().await?.held) != KeyspaceSummary::of_witness(&prepared.witness) {
+        let held = snapshot.scan().await?.held;
+        if Some(held) != KeyspaceSummary::of_witness(&prepared.witness) {
             return Err("the backup's keys differ from its manifest; choose another".to_owned());
         }
         let launch = service.launch().await?;
         let Seat { name, peer_urls, log } = self.seat(&launch, &backup)?;
         let cluster: Vec<String> =
             peer_urls.split(',').map(|url| format!("{name}={url}")).collect();
-        let program = self.restore_tool(&launch, declared.bump.is_some()).await?;
+        let program = self.restore_tool(&launch).await?;
         let paths = [snapshot.path.clone(), "--data-dir".into(), swap.new_data()];
-        let mut command = program.restore.args(paths).args([
+        let command = program.restore.args(paths).args([
             format!("--name={name}"),
             format!("--initial-cluster={}", cluster.join(",")),
             format!("--initial-advertise-peer-urls={peer_urls}"),
             format!("--initial-cluster-token=restored-{}", prepared.witness.digest()),
         ]);
-        if let Some(by) = declared.bump {
-            command =
-                command.args(["--mark-compacted".to_owned(), format!("--bump-revision={by}")]);
-        }
         run(&command, end.saturating_duration_since(Instant::now())).await?;
+        let raise = self.choose_raise(held.revision, declared.raise.unwrap_or(1)).await;
         let (sealing, data) = (swap.clone(), resolved(&self.copies.data_dir));
         let sealed = tokio::task::spawn_blocking(move || {
             remove_tree(&fetched)?;
+            // A restored log has a snapshot and no writes, so it needs no private start.
+            raise.apply(&sealing.new_data())?;
             log.map_or(Ok(()), |log| place_log(&sealing, &data, &log))?;
             sealing.seal()
         });
         sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)?;
-        Ok(self.lineage.of_backup(&backup).await)
+        Ok((self.lineage.of_backup(&backup).await, raise))
     }
 
     /// Exchanges the data and starts the member with the gate's permission.

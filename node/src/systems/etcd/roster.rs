@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
+use tonic::Code;
 
 use super::EtcdAdapter;
 use super::client::{CallFailed, Client, Contact, EtcdError};
@@ -20,7 +21,7 @@ pub(super) fn is_at(member: &Member, peer_urls: &[String]) -> bool {
 
 /// etcd derives a new member's id from its URLs and the current second, and refuses a removed id.
 fn is_temporary(failure: &CallFailed) -> bool {
-    failure.may_pass() || failure.is(EtcdError::UnknownMember)
+    failure.may_pass() || failure.has(Code::NotFound) || failure.is(EtcdError::MemberRemoved)
 }
 
 fn silent(why: &str) -> CallFailed {

@@ -47,6 +47,11 @@ impl EtcdSettings {
         value.filter(|value| !value.is_empty())
     }
 
+    /// Returns whether a setting has a value, which in a file may be a table.
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.get(name).is_some() || self.file.as_ref().is_some_and(|file| file.has_table(name))
+    }
+
     /// Returns a setting that names a file or directory, resolved as etcd would.
     #[must_use]
     pub fn path(&self, name: &str) -> Option<PathBuf> {
@@ -132,7 +137,7 @@ impl Launch {
         Ok(is_set.then(|| format!("{FORCE_NEW_CLUSTER} in {}", path.display())))
     }
 
-    /// Returns the same start with these settings overridden. An empty value unsets a text setting.
+    /// Returns the same start with these settings overridden. An empty value unsets a setting.
     ///
     /// A configuration file is copied into memory and changed there, so that nothing outlasts the start.
     ///
@@ -206,12 +211,29 @@ impl Launch {
             }
         }
         self.environment.remove(&OsString::from(&variable));
-        if !self.reassign(&variable, value) {
+        if value.is_empty() {
+            self.remove_flag(name);
+        }
+        // Only a script's own flag still needs an empty one behind it.
+        let is_needed = !value.is_empty() || !self.flags(name).is_empty();
+        if !self.reassign(&variable, value) && is_needed {
             let is_switch = name == FORCE_NEW_CLUSTER && value == "true";
             let word = if is_switch { format!("--{name}") } else { format!("--{name}={value}") };
             self.command.push(word.into());
         }
         Ok(())
+    }
+
+    /// Removes the flag with its value, wherever it is a word of the command.
+    fn remove_flag(&mut self, name: &str) {
+        let mut is_value = false;
+        self.command.retain(|word| {
+            let word = word.to_string_lossy();
+            let own = flag(&word).filter(|(found, _)| *found == name);
+            let is_kept = own.is_none() && !is_value;
+            is_value = own.is_some_and(|(_, value)| value.is_none());
+            is_kept
+        });
     }
 
     /// Changes every assignment of the variable in the command. Returns whether there was one.

@@ -25,6 +25,8 @@ pub(super) const DB: &str = "member/snap/db";
 const SAMPLES: usize = 64;
 /// The length of a revision in the bucket `key`; one byte more marks a deletion.
 const REVISION_BYTES: usize = 17;
+/// The name of the newest revision up to which etcd was told to delete history.
+const SCHEDULED: &str = "scheduledCompactRev";
 
 /// The facts of a store that are read without a scan.
 #[derive(Debug, Clone)]
@@ -167,6 +169,19 @@ impl Store {
         .await
     }
 
+    /// Measures the keys at the revision of `witness` again, beside an etcd that takes writes. A raised
+    /// revision hides them from clients, but only a compaction deletes them; then there is no result.
+    pub(super) async fn earlier(&self, witness: KeyspaceSummary) -> Option<KeyspaceSummary> {
+        let (_, compacted) = witness.hash?;
+        let read = on_a_thread(self.path.clone(), move |path| {
+            let each = |visit: Visit<'_>| Bolt::sweep(path, "key", visit);
+            let held = scan_by(&each, witness.revision, compacted)?.held;
+            let is_whole = Bolt::read(path, |bolt| compaction(bolt, SCHEDULED))? <= compacted;
+            Ok(is_whole.then_some(held))
+        });
+        read.await.ok()?
+    }
+
     /// Returns the scan behind a witness: the last one, or a new one of the forensic `copy`.
     pub(super) async fn scan_of(
         &self,
@@ -203,7 +218,7 @@ async fn on_a_thread<T: Send + 'static>(
     read.map_err(|error| format!("cannot read {shown}: {error}"))
 }
 
-fn summary(bolt: &Bolt) -> io::Result<Summary> {
+pub(super) fn summary(bolt: &Bolt) -> io::Result<Summary> {
     #[derive(Deserialize)]
     struct Stored {
         id: u64,
@@ -257,15 +272,14 @@ fn summary(bolt: &Bolt) -> io::Result<Summary> {
 }
 
 /// Returns the newest and the compacted revision; the latter is -1 before the first compaction.
-fn revisions(bolt: &Bolt) -> io::Result<(i64, i64)> {
-    let meta = bolt.entries("meta")?;
-    let stored = |name: &str| {
-        let found = meta.iter().find(|(key, _)| key == name.as_bytes());
-        found.map_or(Ok(-1), |(_, value)| revision_in(value))
-    };
-    let (finished, scheduled) = (stored("finishedCompactRev")?, stored("scheduledCompactRev")?);
+pub(super) fn revisions(bolt: &Bolt) -> io::Result<(i64, i64)> {
+    let finished = compaction(bolt, "finishedCompactRev")?;
     let last = bolt.last_key("key")?.map_or(Ok(1), |key| revision_in(&key))?;
-    Ok((last.max(finished), finished.max(scheduled)))
+    Ok((last.max(finished), finished.max(compaction(bolt, SCHEDULED)?)))
+}
+
+fn compaction(bolt: &Bolt, name: &str) -> io::Result<i64> {
+    bolt.get("meta", name.as_bytes())?.map_or(Ok(-1), |value| revision_in(&value))
 }
 
 fn revision_in(bytes: &[u8]) -> io::Result<i64> {
@@ -290,7 +304,7 @@ fn scan_by(
     each(&mut |stored, value| {
         let written = revision_in(stored)?;
         if written <= revision {
-            // A revision bump writes an empty entry, and marks its revision as compacted. etcd keeps and
+            // `etcdutl --bump-revision` writes an empty entry, and marks its revision as compacted. etcd keeps and
             // hashes it as the value of the empty key, which no client can read.
             let is_bump = value.is_empty() && written <= compacted;
             is_bumped |= is_bump;

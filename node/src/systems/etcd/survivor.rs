@@ -11,7 +11,7 @@ use super::client::{CallFailed, Contact};
 use super::measure::MemberState;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{Scan, Summary};
-use super::{EtcdAdapter, Liveness};
+use super::{EtcdAdapter, Liveness, raise};
 use crate::action::{ConditionResult, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::launch::Launch;
 use crate::member::forensic;
@@ -26,8 +26,8 @@ const QUOTA: u64 = 2 << 30;
 const START_BYTES: u64 = 16 << 20;
 /// Three times the interval in which etcd commits its store.
 const COMMIT: Duration = Duration::from_millis(300);
-/// The assumed speed of loading and hashing keys.
-const KEYS_PER_SECOND: u64 = 100_000;
+/// The assumed speed of loading keys twice, for a private start and the real one, and of hashing them.
+const KEYS_PER_SECOND: u64 = 70_000;
 /// The assumed time to stop, start and verify a small store.
 const START: Duration = Duration::from_secs(8);
 
@@ -83,7 +83,7 @@ impl EtcdAdapter {
         let verifiable = self.verifiable(&own, each, &mut preflight.warnings).await;
         let usable = self.usable(&own, &measured).await;
         let room = Box::pin(self.room(&mut preflight, &measured)).await;
-        let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
+        let headroom = self.headroom(&own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
             Precondition::of("roster", rosters(declared, &own, &measured)),
             Precondition::of("startable", startable),
@@ -93,15 +93,9 @@ impl EtcdAdapter {
             Precondition::of("data-space", headroom),
         ]);
         preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
-        if declared.bump.is_some() {
-            let can = match self.separate_wal_dir().await {
-                Some(_) => {
-                    Err("it cannot be done with a separate wal-dir; leave bump-revision out \
-                                and restart etcd's clients"
-                        .to_owned())
-                }
-                None => self.restorer(&launch).await.map(|it| it.name),
-            };
+        if declared.raise.is_some() && self.checks_command {
+            let can = raise::private_start(&launch).map_err(|why| why.to_string());
+            let can = can.map(|_| "the gate raises the revision before etcd serves".to_owned());
             preflight.preconditions.push(Precondition::of("bump-revision", can));
         }
         Ok(Examination { witness: measured.witness(), preflight })
@@ -391,7 +385,6 @@ impl EtcdAdapter {
     /// Checks that the member will take writes: its keys fit into its quota, and its volume has room.
     fn headroom(
         &self,
-        declared: &Declaration,
         own: &OwnState,
         scan: Option<&Scan>,
         launch: &Launch,
@@ -413,9 +406,6 @@ impl EtcdAdapter {
                 defragmented, its NOSPACE alarm cleared and, if needed, its history compacted; the \
                 forensic copy keeps the history";
             preflight.warnings.push(consequence.to_owned());
-        } else if declared.bump.is_some() {
-            // The restored store and its write-ahead log.
-            needed += size + (128 << 20);
         }
         let data_dir = &self.copies.data_dir;
         let free = forensic::free_bytes(data_dir).map_err(|failure| failure.to_string())?;

@@ -20,6 +20,7 @@ use prost::Message as _;
 use quorate_attest::reading::data::LogStart;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
+use super::settings::EtcdSettings;
 use crate::member::bolt::damaged;
 use crate::member::crc::crc32c;
 
@@ -169,6 +170,8 @@ struct Tail {
     is_restored: bool,
     /// Whether it has a later snapshot, which may stand for entries that it never held.
     has_snapshot: bool,
+    /// The index of its newest snapshot.
+    snapshot: u64,
     /// Whether its last change of members is a forced removal.
     is_forced: bool,
     /// The index and checksum of its first request, whose id contains the time.
@@ -348,6 +351,31 @@ pub(super) fn is_damaged(folder: &Path) -> bool {
     beyond(folder, 0).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
 }
 
+/// Returns the folder of the log of a member with these `settings` and the directory `data`.
+pub(super) fn folder(settings: Option<&EtcdSettings>, data: &Path) -> PathBuf {
+    // A path that does not exist here may be one inside a container.
+    let set = settings.and_then(|it| it.path("wal-dir")).filter(|it| it.exists());
+    set.unwrap_or_else(|| data.join(WAL))
+}
+
+/// Returns the commit index of the log in `folder`.
+pub(super) fn commit(folder: &Path) -> io::Result<u64> {
+    let file = File::open(last_file(folder)?.0)?;
+    Ok(read(&file, file.metadata()?.len(), 0)?.state.map_or(0, |state| state.commit))
+}
+
+/// Returns whether the log in `folder` has just recorded a snapshot after the entry `index`.
+pub(super) fn has_snapshot_after(folder: &Path, index: u64) -> io::Result<bool> {
+    // etcd may have begun a new file since.
+    for (path, _) in files(folder)?.iter().rev().take(2) {
+        let file = File::open(path)?;
+        if read(&file, file.metadata()?.len(), 0)?.snapshot > index {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Checks a file other than the last. etcd has cut it off after its last record.
 pub(super) fn check_closed(path: &Path) -> io::Result<()> {
     let file = File::open(path)?;
@@ -455,6 +483,7 @@ fn read_until(
                 (tail.last_index, tail.term) = (tail.last_index.max(index), tail.term.max(term));
                 tail.is_restored |= index > 0 && tail.term == 1;
                 tail.has_snapshot |= term > 1;
+                tail.snapshot = tail.snapshot.max(index);
             }
             STATE => tail.state = Some(HardState::decode(data)?),
             _ => {}

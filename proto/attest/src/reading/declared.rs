@@ -15,6 +15,24 @@ pub fn ended(fork: &Fork) -> Option<(Word, u64)> {
     Some((id.parse().ok()?, number.parse().ok()?))
 }
 
+/// Begins the name of a fork that stands for a number of positions which no write has used.
+const SKIPS: &str = "skips-";
+
+/// Returns the fork which says that a declaration has left out `count` positions after `position`.
+pub fn skip(position: u64, count: u64) -> Option<Fork> {
+    Some(Fork::new(format!("{SKIPS}{count}").parse().ok()?, position))
+}
+
+/// Counts the positions of `data` above `base` that declarations have left out.
+pub(super) fn skipped(data: &Reading, base: u64) -> u64 {
+    let overlap = |fork: &Fork| {
+        let count = fork.history.as_str().strip_prefix(SKIPS)?.parse().ok()?;
+        let end = fork.position.saturating_add(count).min(data.position?);
+        end.checked_sub(fork.position.max(base))
+    };
+    data.forks.iter().filter_map(overlap).fold(0, u64::saturating_add)
+}
+
 /// Returns the history that `data` has left to count anew, with the decision and its last position
 /// there. Such data has the end of that history as its first fork, and no fork from the history itself.
 fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
@@ -100,8 +118,12 @@ pub fn declared_loss(
     }
     // Operators may know more than the agents do: `param height <member> <number>`.
     let stated = params.iter().filter(|it| it.key.as_str() == "height").filter_map(|param| {
-        ended.iter().find(|member| member.as_str() == param.value.as_str())?;
-        param.extra.as_ref()?.as_str().parse().ok().map(Some)
+        let member = ended.iter().find(|member| member.as_str() == param.value.as_str())?;
+        let height: u64 = param.extra.as_ref()?.as_str().parse().ok()?;
+        let unused = all.of(member).zip(kept.position).map_or(0, |(note, base)| {
+            skipped(&Reading { position: Some(height), ..note.reading.clone() }, base)
+        });
+        Some(Some(height.saturating_sub(unused)))
     });
     let loss =
         all.loss(&kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated));
@@ -199,6 +221,16 @@ mod tests {
         for position in [100, 120, 160] {
             let again = disk(position, 2, &["h-before-1 100", "h-before-2 110"]);
             assert_eq!(loss(&again, &disk(140, 0, &[]), 0, false), "40", "at {position}");
+        }
+    }
+
+    #[test]
+    fn positions_that_a_declaration_has_skipped_are_no_loss() {
+        let raised = disk(9120, 1, &["h-before-1 100", "skips-9000 100"]);
+        assert_eq!(raised.reading.forks.last(), skip(100, 9000).as_ref());
+        assert_eq!(loss(&disk(140, 0, &[]), &raised, 0, true), "20+unknown");
+        for (kept, lost) in [(60, 60), (100, 20), (9105, 15), (9120, 0)] {
+            assert_eq!(raised.reading.ahead_of(&disk(kept, 0, &[]).reading).known, lost, "{kept}");
         }
     }
 

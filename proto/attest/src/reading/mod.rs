@@ -166,11 +166,10 @@ impl Reading {
         let (Some(own), Some(other)) = (self.position, kept.position) else {
             return if self.position == Some(0) { Loss::NONE } else { Loss::UNKNOWN };
         };
-        match self.shared_with(kept) {
-            Some(shared) => Loss::between(Some(other.min(shared)), [Some(own)]),
-            None if own == 0 || other == 0 => Loss::between(Some(other), [Some(own)]),
-            None => Loss::between(Some(other), [Some(own), None]),
-        }
+        let shared = self.shared_with(kept);
+        let base = shared.map_or(other, |shared| other.min(shared));
+        let known = own.saturating_sub(base).saturating_sub(declared::skipped(self, base));
+        Loss { known, has_unknown: shared.is_none() && own != 0 && other != 0 }
     }
 
     /// Returns whether both have one history, or histories with a known fork.
