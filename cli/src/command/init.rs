@@ -19,6 +19,7 @@ use quorate_ops::deployment::{
     warning_lines, write,
 };
 use quorate_ops::failure::Failure;
+use quorate_ops::tls;
 use quorate_proto::shell;
 use serde::Serialize;
 
@@ -141,7 +142,11 @@ impl View for InitView {
 }
 
 /// Writes the directory.
-pub(crate) fn run(args: InitArgs, env: &Env) -> CommandResult {
+pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
+    // A cluster that is only watched runs already.
+    if !args.watch {
+        args.guarded.secure_by_default();
+    }
     let deployment = deployment(&args)?;
     input::check(&args, &deployment)?;
     let written = write(&deployment, &args.dir)?;
@@ -281,6 +286,10 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
             None => format!("{start} -- {}", shell::command(&include.first_start)),
         })
     }));
+    if args.guarded.makes_certificates() {
+        let client = tls::members::folder(&args.dir, &deployment.cluster).join("client");
+        steps.push(format!("# Give the members' clients the files in {}.", client.display()));
+    }
     let config = shell::command([format!("{dir}/config.toml").as_str()]);
     steps.push(format!("export QUORATE_CONFIG={config}"));
     steps.extend(is_founded.then(|| "quorate system start --wait".to_owned()));

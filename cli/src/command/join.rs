@@ -86,8 +86,8 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Draft(args) => block_on(approve::draft(&args, env)),
         Verb::Grant(args) => block_on(approve::grant(&args, env)),
         Verb::Accept(args) => newcomer::accept(&args, env),
-        Verb::Cluster(args) => describe::cluster(&args, env),
-        Verb::Found(args) => describe::found(&args, env),
+        Verb::Cluster(args) => describe::cluster(*args, env),
+        Verb::Found(args) => describe::found(*args, env),
     }
 }
 

@@ -98,6 +98,7 @@ fn member(
             unit: None,
             first_start: Vec::new(),
             setup: None,
+            certified_host: None,
             warnings: Vec::new(),
         }),
     })

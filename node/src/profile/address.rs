@@ -33,9 +33,11 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Returns the socket to listen on: the host if it is an IP address, else every interface.
+    /// Returns the socket to listen on: the host if it is an IP address or `localhost`, else every interface.
     pub fn listen(&self) -> SocketAddr {
-        SocketAddr::new(self.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), self.port)
+        let named =
+            if self.host == "localhost" { Ipv4Addr::LOCALHOST } else { Ipv4Addr::UNSPECIFIED };
+        SocketAddr::new(self.host.parse().unwrap_or(IpAddr::V4(named)), self.port)
     }
 }
 

@@ -10,6 +10,10 @@ use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, chain,
 
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = quorate_proto::planner::SETUP_FILE;
+/// The identity directory, in an agent's folder, with the certificate that `init` makes for its member.
+pub const MEMBER_TLS: &str = "member-tls";
+/// The flag that asks for such certificates.
+pub const MAKE_CERTIFICATES: &str = "--make-certificates";
 /// An agent's copy of the system file.
 pub(crate) const SYSTEM_FILE: &str = "system-file.toml";
 
@@ -82,6 +86,8 @@ pub struct Include {
     pub first_start: Vec<String>,
     /// The text of [`SETUP_FILE`], if the member's data directory must be created before its start.
     pub setup: Option<String>,
+    /// The host for which the member needs a certificate in [`MEMBER_TLS`], if it needs one.
+    pub certified_host: Option<String>,
     /// Warnings for the operator about the generated configuration.
     pub warnings: Vec<String>,
 }

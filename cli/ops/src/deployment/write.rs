@@ -16,7 +16,8 @@ use quorate_attest::text::Statement;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
-use quorate_platform::authority::{Authority, VALIDITY_DEFAULT};
+use quorate_node::profile::MEMBER_TLS;
+use quorate_platform::authority::Authority;
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
 
@@ -140,12 +141,31 @@ impl Writer<'_> {
                 }
             }
         }
+        self.member_certificates()?;
         Ok(Written {
             origin: charter.origin.clone(),
             charter: charter.id(),
             warnings: charter.warnings(),
             recovery: RecoveryTime::of(&charter, &self.deployment.cluster),
         })
+    }
+
+    /// Writes the members' own authority and certificates, if their commands use them.
+    fn member_certificates(&self) -> Result<(), Failure> {
+        let Deployment { members, network, cluster, .. } = self.deployment;
+        let hosts = members
+            .iter()
+            .filter_map(|it| Some((&it.name, it.include.as_ref()?.certified_host.clone()?)));
+        let hosts = Vec::from_iter(hosts);
+        if hosts.is_empty() {
+            return Ok(());
+        }
+        let authority = tls::members::create(&tls::members::folder(self.root, cluster), network)?;
+        for (name, host) in hosts {
+            let folder = format!("agent-{name}/{MEMBER_TLS}");
+            self.identity(&authority, Role::Agent, name.as_str(), &folder, &[host])?;
+        }
+        Ok(())
     }
 
     /// Writes an agent's copies of the playbooks.
@@ -215,9 +235,7 @@ impl Writer<'_> {
             .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
         let directory = self.root.join(folder);
         self.directory(&directory)?;
-        let request = tls::request(&directory, Some(&identity), hosts, false)?;
-        let certificate = tls::issue(authority, &request, VALIDITY_DEFAULT)?;
-        tls::install(&directory, &certificate, Some(authority.certificate_pem())).map(drop)
+        tls::certify(authority, &directory, &identity, hosts)
     }
 
     /// Creates the stores of one coordinator: `run` never does.

@@ -170,6 +170,7 @@ impl<'a> Folder<'a> {
             return Err(used(&key_path));
         }
         self.certify(grant, charter, authority)?;
+        self.part.member_certificate.as_ref().map_or(Ok(()), |it| it.install(&self.path))?;
         write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key))?;
         write(&self.path.join("charter.leaf"), &grant.charter)?;
         if charter.agent(self.key.name()).is_some_and(|line| charter.is_watched(&line.cluster)) {

@@ -1,6 +1,7 @@
 //! The description of a guarded cluster, from which new agents are configured.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
@@ -58,6 +59,8 @@ pub struct Cluster {
     /// The agents' listeners for peer statements.
     pub(super) agents: BTreeMap<MemberId, HostPort>,
     pub(super) playbooks: Vec<PinnedPlaybook>,
+    /// The directory of its record, which also holds the authority of its members if they have one.
+    pub directory: PathBuf,
 }
 
 impl Cluster {
@@ -69,7 +72,7 @@ impl Cluster {
         agents: BTreeMap<MemberId, HostPort>,
         playbooks: Vec<PinnedPlaybook>,
     ) -> Self {
-        Self { name, adapter, members, agents, playbooks }
+        Self { name, adapter, members, agents, playbooks, directory: PathBuf::new() }
     }
 
     pub(super) fn member(&self, member: &MemberId) -> Result<&Member, Failure> {

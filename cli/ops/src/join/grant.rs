@@ -88,6 +88,9 @@ pub(super) struct Part {
     /// The names that the certificate must have.
     pub(super) hosts: Vec<String>,
     pub(super) certificate: Option<String>,
+    /// The certificate of an agent's member. Only a cluster whose certificates Quorate makes has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) member_certificate: Option<tls::members::Granted>,
     /// The instance of an agent's journal.
     pub(super) journal: Option<String>,
     /// The text of each configuration file, by its path in the role's folder.
@@ -121,6 +124,7 @@ impl Grant {
         if let Some((role, keys)) = &request.agent {
             let (key, mut part) = issuer.part(Role::Agent, keys, Vec::new())?;
             part.files = issuer.agent_files(key, role, &current, &mut warnings)?;
+            part.member_certificate = issuer.member_certificate(key, keys)?;
             part.journal = Some(request.journal().to_string());
             roles.push(part);
         }
@@ -255,10 +259,33 @@ impl<'a> Issuer<'a> {
             key: key.to_string(),
             hosts,
             certificate: self.authority.filter(may_issue).map(issue).transpose()?,
+            member_certificate: None,
             journal: None,
             files: BTreeMap::new(),
         };
         Ok((key, part))
+    }
+
+    /// Certifies the agent's TLS key for its member too, if that member's command uses a certificate.
+    fn member_certificate(
+        &self,
+        key: &VerifierKey,
+        keys: &Keys,
+    ) -> Result<Option<tls::members::Granted>, Failure> {
+        let charter = &self.charter.statement;
+        let line = charter.agent(key.name()).ok_or_else(|| Failure::usage("no such agent"))?;
+        let cluster = (self.describe)(&Query::of(charter, &line.cluster))?;
+        let include = cluster.member(&line.member)?.include.as_ref();
+        let Some(host) = include.and_then(|it| it.certified_host.clone()) else { return Ok(None) };
+        let folder = tls::members::folder(&cluster.directory, &line.cluster);
+        if self.authority.is_none() && !folder.exists() {
+            return Ok(None);
+        }
+        let identity = Identity::new(charter.origin.network.clone(), Role::Agent, id_of(key))
+            .map_err(|error| Failure::usage(chain(&error)))?;
+        let request = tls::parse_request(&keys.pem())?.renamed(identity, &[host]);
+        let request = request.map_err(|error| Failure::usage(chain(&error)))?;
+        tls::members::Granted::issue(&folder, &request).map(Some)
     }
 
     /// Returns the files that `init` would write for this agent today.

@@ -6,6 +6,7 @@
 
 mod authority;
 mod install;
+pub mod members;
 mod pins;
 mod request;
 
@@ -17,6 +18,7 @@ use std::time::Duration;
 use quorate_attest::failpoint::Failpoint;
 pub use quorate_platform::authority::{Authority, Request, VALIDITY_DEFAULT};
 use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::Identity;
 pub use quorate_platform::tls::CertificateInfo;
 use quorate_platform::tls::{TlsError, certificates};
 
@@ -60,6 +62,18 @@ pub fn renew(
 ) -> Result<CertificateInfo, Failure> {
     let request = request::prepare(directory, None, hosts, new_key)?;
     install(directory, &issue(authority, &request, validity)?, None)
+}
+
+/// Creates a key in `directory`, with its certificate for `identity` and `hosts`.
+pub(crate) fn certify(
+    authority: &Authority,
+    directory: &Path,
+    identity: &Identity,
+    hosts: &[String],
+) -> Result<(), Failure> {
+    let request = request(directory, Some(identity), hosts, false)?;
+    let certificate = issue(authority, &request, VALIDITY_DEFAULT)?;
+    install(directory, &certificate, Some(authority.certificate_pem())).map(drop)
 }
 
 fn info(der: &[u8], source: &Path) -> Result<CertificateInfo, Failure> {

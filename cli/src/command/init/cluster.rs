@@ -6,7 +6,8 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use quorate_attest::id::{AdapterName, ClusterId};
-use quorate_node::profile::Flags;
+use quorate_node::profile::{Flags, MAKE_CERTIFICATES};
+use quorate_node::systems;
 use quorate_node::systems::system_file::{self, SystemFile};
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
 
@@ -51,6 +52,24 @@ pub(in crate::command) struct ClusterArgs {
 }
 
 impl ClusterArgs {
+    /// Turns on `--make-certificates` if the system has it, and no flag says how its members are reached
+    /// or started. An address in `--members` is one at which the user's clients expect plain HTTP.
+    pub(in crate::command) fn secure_by_default(&mut self) {
+        let flags = Flags::new(&serde_json::json!(self.system));
+        let chosen = ["--unit", "--service", "--member-ca", "--peer-urls"];
+        self.system.make_certificates |= self.command.is_none()
+            && self.probe.is_empty()
+            && self.members.iter().all(|member| member.address.is_none())
+            && !flags.names().any(|flag| chosen.contains(&flag))
+            && systems::profile(self.adapter.as_str())
+                .is_some_and(|system| system.flags.contains(&MAKE_CERTIFICATES));
+    }
+
+    /// Returns whether the members get certificates from an authority of their own.
+    pub(in crate::command) const fn makes_certificates(&self) -> bool {
+        self.system.make_certificates
+    }
+
     /// Returns the options from which the members and playbooks follow.
     pub(super) fn options(&self) -> ClusterOptions {
         let mut options = ClusterOptions::new(self.adapter.clone(), self.members.clone());

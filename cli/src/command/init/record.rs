@@ -47,6 +47,9 @@ pub(in crate::command) struct Record {
     /// It has a file of its own, which users may edit.
     #[serde(skip)]
     system_file: Option<Arc<SystemFile>>,
+    /// The directory from which it was read.
+    #[serde(skip)]
+    directory: PathBuf,
 }
 
 impl Record {
@@ -75,6 +78,7 @@ impl Record {
             agents: agents.map(|(one, at)| (one.name.to_string(), at.to_string())).collect(),
             system,
             system_file: args.system_file.clone(),
+            directory: PathBuf::new(),
         })
     }
 
@@ -144,6 +148,7 @@ impl Record {
             let loaded = SystemFile::load(&record.system_path(directory).to_string_lossy());
             record.system_file = Some(Arc::new(loaded.map_err(|why| invalid(why.to_string()))?));
         }
+        directory.clone_into(&mut record.directory);
         Ok(record)
     }
 
@@ -182,7 +187,9 @@ impl Record {
         let options = args.options();
         let members = options.members(&[])?;
         let playbooks = options.playbooks(&members)?;
-        Ok(Cluster::new(args.cluster, args.adapter, members, agents, playbooks))
+        let mut cluster = Cluster::new(args.cluster, args.adapter, members, agents, playbooks);
+        cluster.directory.clone_from(&self.directory);
+        Ok(cluster)
     }
 
     fn parse<T: FromStr<Err: Display>>(&self, text: &str) -> Result<T, Failure> {

@@ -53,6 +53,11 @@ pub(super) struct SystemArgs {
     /// CA certificate that signed the members' certificates; turns on TLS
     #[arg(long, value_name = "FILE")]
     member_ca: Option<String>,
+    /// Make an authority and certificates for the generated etcd, which then asks every client for one
+    /// [default: if --members gives no address]
+    #[arg(long, conflicts_with_all = ["command", "unit", "service", "member_ca"])]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) make_certificates: bool,
     /// Name in the members' certificates, if it is not the host in --members
     #[arg(long, value_name = "NAME", requires = "member_ca")]
     member_server_name: Option<String>,

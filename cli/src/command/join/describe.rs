@@ -91,7 +91,8 @@ impl View for WrittenView {
 }
 
 /// Writes the description of a cluster.
-pub(super) fn cluster(args: &DescribeArgs, env: &Env) -> CommandResult {
+pub(super) fn cluster(mut args: DescribeArgs, env: &Env) -> CommandResult {
+    args.guarded.secure_by_default();
     let directory = args.deployment.directory(env)?;
     let port = args.agent_port.unwrap_or_else(|| next_agent_port(&directory));
     let (record, warnings) = Record::checked(&args.guarded, port)?;
@@ -125,7 +126,8 @@ fn next_agent_port(directory: &Path) -> u16 {
 }
 
 /// Drafts the first charter, and creates the deployment's directory.
-pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
+pub(super) fn found(mut args: FoundArgs, env: &Env) -> CommandResult {
+    args.guarded.secure_by_default();
     if args.dir.exists() {
         return Err(Failure::exists(&args.dir, "already exists and is left unchanged")
             .help("choose another directory"));
@@ -152,6 +154,9 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
     } else {
         tls::create_authority(&args.dir, network)?;
         warnings.extend(draft.charter.has_parties().then(|| NO_PINS.to_owned()));
+    }
+    if args.guarded.makes_certificates() {
+        tls::members::create(&tls::members::folder(&args.dir, cluster), network)?;
     }
     record.write(&args.dir)?;
     let file = args.dir.join(FIRST_CHARTER);

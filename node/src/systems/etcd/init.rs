@@ -5,14 +5,17 @@ use std::fmt::Write as _;
 
 use super::container::Runner;
 use crate::profile::{
-    FlagError, Flags, HostPort, Identity, Include, Start, SystemMember, Template, quoted, reserve,
-    shipped, url,
+    FlagError, Flags, HostPort, Identity, Include, MAKE_CERTIFICATES, MEMBER_TLS, Start,
+    SystemMember, Template, quoted, reserve, shipped, url,
 };
 
 pub(crate) const PORT: u16 = 2379;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] =
     shipped!("s35-node-crash.toml", "e1-etcd-quorum-lost.toml");
 const ALONE: &str = "--force-new-cluster";
+const OPEN: &str = "etcd asks for no certificate at the addresses in --members, so every host that \
+                    reaches them can read and write its data; unless a firewall prevents that, run \
+                    this command again with --make-certificates";
 
 #[derive(Debug)]
 pub(crate) struct Init;
@@ -32,7 +35,10 @@ impl Template for Init {
         members: &mut [SystemMember],
         mut taken: BTreeSet<HostPort>,
     ) -> Result<(), FlagError> {
-        let has_certificate = flags.has("--server-cert");
+        let has_certificate = flags.has("--server-cert") || flags.has(MAKE_CERTIFICATES);
+        if flags.has(MAKE_CERTIFICATES) {
+            members.iter_mut().for_each(use_made_certificate);
+        }
         let runner = Runner::of(flags)?;
         if let Some(runner) = runner {
             members.iter_mut().for_each(|member| runner.complete(flags, member));
@@ -44,6 +50,12 @@ impl Template for Init {
                 .help(
                     "add --server-cert and --server-key, or start etcd with --command or --unit",
                 ));
+        }
+        let is_open = |it: &&mut SystemMember| {
+            is_generated && it.access.client.is_none() && !it.client.listen().ip().is_loopback()
+        };
+        for member in members.iter_mut().filter(is_open) {
+            member.warnings.push(OPEN.to_owned());
         }
         let urls = flags.list("--peer-urls");
         if !urls.is_empty() {
@@ -69,7 +81,17 @@ impl Template for Init {
             Ok(None) | Err(_) => file.text.push_str(&start_table(own, all)),
         }
         file.text.push_str(&tables(own, all));
+        file.certified_host = flags.has(MAKE_CERTIFICATES).then(|| own.client.host.clone());
     }
+}
+
+/// Lets etcd and its agent identify themselves by the certificate in the agent's folder, and trust only
+/// its authority.
+fn use_made_certificate(member: &mut SystemMember) {
+    let file = |name: &str| format!("{MEMBER_TLS}/{name}");
+    let identity = Identity { certificate: file("tls.pem"), key: file("tls.key") };
+    (member.access.ca, member.access.client) = (Some(file("ca.pem")), Some(identity.clone()));
+    member.start = Start::Generated { server: Some(identity) };
 }
 
 /// Gives each member its entry of `--peer-urls`.
