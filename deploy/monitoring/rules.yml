@@ -236,7 +236,9 @@ groups:
           summary: 'A drill on {{ $labels.cluster }} is overdue or has failed'
           runbook_url: docs/reference/alerts.md#quoratedrilloverdue
       - alert: GuardedClusterSplit
-        expr: max without (instance, pod) (quorate_cluster_writers) > 1
+        expr: |
+          max without (instance, pod) (quorate_cluster_writers) > 1
+          or on (cluster) count by (cluster) (quorate_cluster_verdict{cause="two-writers"})
         for: 30s
         labels:
           severity: critical

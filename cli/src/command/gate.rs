@@ -14,8 +14,8 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{
-    Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, check_unchanged_start,
-    join_only,
+    Allowed, Gate, Marks, Means, Refusal, Start, alone_launch, check_not_alone,
+    check_unchanged_start, join_only,
 };
 use quorate_node::host::clock::Clock;
 use quorate_node::host::hold::Hold;
@@ -395,7 +395,16 @@ const SETTLE: &str = "operators run `quorate recover settle`";
 
 /// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
-    let failure = of_variant(refusal, config);
+    let mut failure = of_variant(refusal, config);
+    if let Some(mark) = Marks::of(config).placed() {
+        let advice = format!(
+            "if Quorate is gone for good and no other cluster serves this data, delete {} and \
+             start the member without its gate",
+            mark.display()
+        );
+        let next = failure.help.take().map(|help| format!("{help}\n"));
+        failure = failure.with("mark", mark.display()).help(next.unwrap_or_default() + &advice);
+    }
     if matches!(refusal, Refusal::Data(_)) {
         return failure;
     }

@@ -56,6 +56,9 @@ impl Condition {
             || matches!(cause, Some(Cause::NotStarted | Cause::Electing | Cause::LoginRefused))
         {
             Self::Unclear
+        } else if cause == Some(Cause::TwoWriters) {
+            // Acknowledged writes are missing even if the second writer has stopped.
+            Self::Down
         } else if cause == Some(Cause::Halted)
             || matches!(state, ServiceState::Serving | ServiceState::Degraded)
         {
@@ -81,7 +84,8 @@ impl Condition {
 
 /// Returns whether a cluster serves, or is halted on purpose.
 pub(crate) fn is_up(verdict: &ClusterHealth) -> bool {
-    Condition::of(verdict.state, verdict.cause, true) == Condition::Up
+    let cause = verdict.cause.filter(|cause| *cause != Cause::TwoWriters);
+    Condition::of(verdict.state, cause, true) == Condition::Up
 }
 
 /// Judges a cluster for its page. After a lost quorum, a survivor is idle or stopped, but is not listed

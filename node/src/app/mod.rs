@@ -215,7 +215,7 @@ impl Agent {
         };
         let (says, standstill) = watch::channel(Standstill::default());
         let (tells, told) = watch::channel(None);
-        let stopper = stopper(&config, &adapters, &journal, says, told.clone());
+        let stopper = stopper(&config, &adapters, (&journal, &identity), says, told.clone());
         let holding = Holding {
             data_dir: stopper.data_dir.clone(),
             standstill: standstill.clone(),

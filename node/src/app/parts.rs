@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::adapters::Adapters;
 use crate::config::{Config, EndpointConfig};
-use crate::gate::stopper::{Brake, Means, Stopper};
+use crate::gate::stopper::{Brake, Marker, Means, Stopper};
 use crate::gate::{Gate, Who};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, StopDelivery};
@@ -140,11 +140,12 @@ pub(super) fn shelf(
 pub(super) fn stopper(
     config: &Config,
     adapters: &Adapters,
-    journal: &JournalHandle,
+    (journal, identity): (&JournalHandle, &HostIdentity),
     standstill: watch::Sender<Standstill>,
     told: watch::Receiver<Option<StopDelivery>>,
 ) -> Stopper {
     let brake = Brake::of(config, means(config, adapters)).with_adapters(adapters.clone());
+    let brake = brake.with_marker(Marker::new(config, identity.clone()));
     if !brake.is_there() {
         let keys = crate::member::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");

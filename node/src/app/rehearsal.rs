@@ -20,7 +20,7 @@ use crate::action::role::Footprint;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::drill::recovery::{self, NO_STEPS, Outcome};
-use crate::gate::{Gate, alone_launch};
+use crate::gate::{Gate, Marks, alone_launch};
 use crate::host::clock::Clock;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
@@ -109,7 +109,11 @@ async fn run(mut config: Config) -> Result<Value, String> {
             let plan = plan(&config, &adapters, steps.footprint().await?).await?;
             serde_json::to_value(plan).map_err(text)
         }
-        Step::Before(_) => steps.before_start().await.map(Value::from),
+        Step::Before(_) => {
+            // In the sandbox, the data directory is the copy.
+            Marks::of(&config).remove().map_err(text)?;
+            steps.before_start().await.map(Value::from)
+        }
         Step::Start(command) => {
             let launch = command.launch(kind, &config, &gate)?;
             config.prepare_start(&launch)?;

@@ -6,12 +6,14 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
+use quorate_attest::reading::health::{Trouble, cause};
 use quorate_platform::blocking;
 
 use crate::action::MemberReader;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::last_run::{Ending, LastRun};
+use crate::host::shut_out::ShutOut;
 use crate::host::{patience, stopped};
 use crate::member::service::Manager;
 
@@ -101,6 +103,15 @@ impl Stops {
         let view = self.adapters.agent().view();
         view.isolations().closed_by(&self.cluster, &self.member).is_some()
             || view.history().is_some_and(|it| it.tombstoned(&self.cluster).contains(&self.member))
+    }
+
+    /// Returns the trouble of a member that has run since a decision shut it out.
+    pub(super) fn run_while_shut_out(&self) -> Option<Trouble> {
+        let record = self.is_shut_out().then(|| ShutOut::read(&self.data_dir))?;
+        let decision = record.filter(|record| record.has_run)?.decision;
+        let detail = format!("it has run after decision {decision} shut it out");
+        let cure = "find what started it without its gate, and follow `quorate status`";
+        Trouble::new(cause::RAN_WHILE_SHUT_OUT, detail, cure)
     }
 
     async fn remember(&self, last: LastRun) {

@@ -24,6 +24,7 @@ use super::disk::{DiskGuard, DiskReport};
 use super::forecast::Planned;
 use super::judge::{Who, judge_alone, judge_start, not_dead};
 use super::loss::{self, HeldBack};
+use super::marks::Marks;
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
@@ -384,6 +385,10 @@ impl Gate {
             warnings.push(
                 self.offline.spend(&authorization).map_err(|why| outdated.refusal(vec![why]))?,
             );
+        }
+        // The agent may be stopped, or not have come to it yet.
+        if self.disk.launch.is_some() && !mutant::is("gate-leaves-the-mark") {
+            Marks::of(&self.config).remove().map_err(|source| Refusal::Place { source })?;
         }
         Ok(Some(Allowed {
             start,

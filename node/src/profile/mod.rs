@@ -30,6 +30,7 @@ pub(crate) use self::template::SYSTEM_FILE;
 pub(crate) use self::template::reserve;
 pub use self::template::{Include, MAKE_CERTIFICATES, MEMBER_TLS, SETUP_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
+use crate::host::mark::MarkName;
 use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
@@ -87,6 +88,8 @@ pub struct Profile {
     pub chain_test: Option<&'static dyn ChainRecipe>,
     /// The gate's checks of a start command.
     pub(crate) start: Option<Box<dyn StartCheck>>,
+    /// The file beside which its program refuses to start.
+    pub(crate) mark: Option<MarkName>,
     /// Builds the members' replication from the table, so that a fence can ask for their roles.
     pub(crate) replication: Option<BuildGroup>,
     /// For a system without an adapter: builds its reader, if the agent's member is of this system.

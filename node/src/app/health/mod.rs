@@ -221,6 +221,7 @@ impl HealthWatch {
         if health.trouble.is_none() && health.condition == MemberCondition::Participating {
             health.trouble.clone_from(&self.causes.borrow().ungated);
         }
+        health.trouble = self.stops.run_while_shut_out().or(health.trouble);
         health.peers = self.identified(track.peers(reading));
         health.states.clone_from(&agent.chain().borrow().digests);
         Some(health.bounded())

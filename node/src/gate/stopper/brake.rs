@@ -13,11 +13,13 @@ use quorate_attest::mutant;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use super::Marker;
 use crate::action::role::cannot_stop;
 use crate::action::{Adapter, Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
+use crate::log::trust::View;
 use crate::member::service::MANAGERS;
 use crate::member::stop_check::Remains;
 use crate::probe::Probe;
@@ -46,6 +48,7 @@ pub struct Brake {
     remains: Remains,
     /// They know the member's data directories, also where `[gate]` names none.
     adapters: Adapters,
+    marker: Option<Marker>,
     known: Mutex<StopProgress>,
     obstacle: watch::Sender<Option<String>>,
 }
@@ -73,7 +76,7 @@ impl Brake {
     pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
         let (remains, obstacle) = (Remains::at(probe), watch::Sender::new(None));
         let adapters = Adapters::none();
-        Self { member, means, remains, adapters, known: Mutex::default(), obstacle }
+        Self { member, means, remains, adapters, marker: None, known: Mutex::default(), obstacle }
     }
 
     /// Creates the brake of an agent, which also knows its member's container and data directory.
@@ -85,6 +88,19 @@ impl Brake {
     /// Sets the adapters, which are asked for the member's data directories.
     pub(crate) fn with_adapters(self, adapters: Adapters) -> Self {
         Self { adapters, ..self }
+    }
+
+    /// Has the data of a member that is shut out marked.
+    pub(crate) fn with_marker(self, marker: Marker) -> Self {
+        Self { marker: Some(marker), ..self }
+    }
+
+    /// Marks or unmarks the member's data, as `view` says.
+    pub(super) async fn mark(&self, view: &View) {
+        if let Some(marker) = &self.marker {
+            let own = self.adapters.agent().readings().and_then(|readings| readings.own());
+            Box::pin(marker.check(view, own)).await;
+        }
     }
 
     /// Returns the lasting reason, if there is one, why the stop is not confirmed.

@@ -1,6 +1,8 @@
-//! Keeps the agent's member stopped while it is tombstoned, isolated, or held by an operator.
+//! Keeps the agent's member stopped while it is tombstoned, isolated, or held by an operator. In the
+//! first two cases its data is marked too.
 
 mod brake;
+mod marker;
 
 use std::io;
 use std::path::PathBuf;
@@ -13,6 +15,7 @@ use quorate_attest::mutant;
 use tokio::sync::watch;
 
 pub use self::brake::{Brake, Means};
+pub(crate) use self::marker::Marker;
 pub use crate::action::Halted;
 use crate::host::held::{self, HeldFile};
 use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, enough, readmission};
@@ -42,6 +45,9 @@ impl Stopper {
     /// Checks once, and returns whether a hold keeps this agent from starting actions. Unless it
     /// `stops_for_log`, only a hold stops the member, and no other stop is reported.
     pub async fn check(&self, view: &View, stops_for_log: bool) -> Result<bool, JournalHalt> {
+        if stops_for_log {
+            self.brake.mark(view).await;
+        }
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
         // The log was restored from before the member's death or return, so it says nothing about it now.
         let is_spared = |topic| {

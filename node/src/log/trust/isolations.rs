@@ -16,6 +16,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::history::{History, Orders};
 use quorate_attest::id::{ClusterId, MemberId, ProposalId};
 use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
@@ -64,7 +65,11 @@ struct Cluster {
 
 /// The isolations of all clusters. Cheap to clone.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Isolations(Arc<BTreeMap<ClusterId, Cluster>>);
+pub(crate) struct Isolations(Arc<BTreeMap<ClusterId, Cluster>>, Arc<StopTimes>);
+
+/// The time from which each isolated or tombstoned member must not have run. It is not stored, because an
+/// agent needs it only when it first learns of the restriction.
+type StopTimes = BTreeMap<(ClusterId, MemberId), LogTime>;
 
 impl Cluster {
     fn decided(&mut self, history: &History, decision: &Decision) {
@@ -148,6 +153,7 @@ impl Isolations {
         } else if let Leaf::Outcome(outcome) = leaf {
             cluster.reported(history, outcome);
         }
+        self.note_stop_times(history, leaf, before.pending.iter().chain(&cluster.pending));
         let holder = history.cluster(name).and_then(|it| it.slot()).map(|slot| slot.proposal);
         cluster.pending = cluster.pending.take().filter(|it| Some(it.proposal) == holder);
         if cluster != before {
@@ -155,6 +161,39 @@ impl Isolations {
             all.insert(name.clone(), cluster);
             all.retain(|_, cluster| *cluster != Cluster::default());
         }
+    }
+
+    /// A declaration needs its dead stopped beforehand. An isolated member may run until the outcome of
+    /// the decision that fences it, or that tries to bring it back.
+    fn note_stop_times<'a>(
+        &mut self,
+        history: &History,
+        leaf: &Leaf,
+        pending: impl Iterator<Item = &'a PendingDecision>,
+    ) {
+        let Some(name) = leaf.cluster() else { return };
+        let key = |member: &MemberId| (name.clone(), member.clone());
+        for pending in pending {
+            let times = Arc::make_mut(&mut self.1);
+            for member in &pending.members {
+                times.remove(&key(member));
+                if let Leaf::Outcome(outcome) = leaf {
+                    times.insert(key(member), outcome.time);
+                }
+            }
+        }
+        if let (Leaf::Decision(decision), Some(cluster)) = (leaf, history.cluster(name)) {
+            let dead = cluster.standing.dead_members.iter();
+            for (member, _) in dead.filter(|(_, by)| **by == decision.number) {
+                Arc::make_mut(&mut self.1).insert(key(member), decision.time);
+            }
+        }
+    }
+
+    /// Returns the time from which an isolated or tombstoned `member` must not have run, if this process
+    /// has verified that leaf.
+    pub(crate) fn stopped_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
+        self.1.get(&(cluster.clone(), member.clone())).copied()
     }
 
     /// Returns the isolation of `member`, without the decision in the slot.
@@ -197,7 +236,8 @@ impl Isolations {
     pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
         let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
         *bytes = rest;
-        BTreeMap::<ClusterId, Cluster>::deserialize(bytes).map(|all| Self(Arc::new(all)))
+        BTreeMap::<ClusterId, Cluster>::deserialize(bytes)
+            .map(|all| Self(all.into(), Arc::default()))
     }
 }
 

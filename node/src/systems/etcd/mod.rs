@@ -31,6 +31,7 @@ mod join;
 mod join_only;
 mod limits;
 mod lineage;
+mod mark;
 mod measure;
 mod member;
 mod names;

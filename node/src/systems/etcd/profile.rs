@@ -46,6 +46,7 @@ pub(crate) fn profile() -> Profile {
             commands: include_str!("test.toml").replace("@etcdctl", TEST_CLIENT),
         }),
         start: Some(Box::new(Check)),
+        mark: Some(super::mark::MARK),
         data_key: Some("data_dir".into()),
         forensic_key: Some("forensic_dir".into()),
         ..Profile::default()

@@ -10,6 +10,7 @@ mod forecast;
 mod host_files;
 pub(super) mod init;
 mod limits;
+mod mark;
 mod own;
 pub(super) mod profile;
 mod rehearse;

@@ -25,6 +25,7 @@ pub(crate) fn profile() -> Profile {
         port_probe: Some((init::PORT, "postgres://{address}".into())),
         test: Some(init::test_recipe()),
         start: Some(Box::new(Check)),
+        mark: Some(super::mark::MARK),
         replication: Some(super::group),
         reader: Some(reader),
         forensic_key: Some("forensic_dir".into()),

@@ -25,6 +25,7 @@ use super::settings::Source;
 use crate::action::{DiskError, DiskOpener};
 use crate::host::OtherData;
 use crate::host::held::{self, HeldFile};
+use crate::host::mark::Mark;
 use crate::host::orphan::kill_orphans;
 use crate::member::wait::Wait;
 
@@ -353,6 +354,8 @@ impl FileAdapter {
         deadline: Duration,
         stop: &CancellationToken,
     ) -> Result<(Reading, Details), String> {
+        let mark = self.here.file.mark_in(&self.here.data).map(Mark::suspend).transpose();
+        let _mark = mark.map_err(|why| format!("cannot remove `shut_out_file` to read: {why}"))?;
         let id = self.reading_id();
         self.disk.command.send_replace(Some(stop.clone()));
         let cleanup = Cleanup(&self.disk, id);
@@ -374,7 +377,8 @@ impl FileAdapter {
 
     async fn stamp(&self) -> u64 {
         let others = self.disk.other_data.borrow().clone();
-        stamp([vec![OtherData::from(self.here.data.clone())], others].concat()).await
+        let mark = self.here.file.mark_in(&self.here.data);
+        stamp([vec![OtherData::from(self.here.data.clone())], others].concat(), mark).await
     }
 
     /// Returns the name by which the processes of a reading are found, also those of an earlier agent.
@@ -383,8 +387,9 @@ impl FileAdapter {
     }
 }
 
-/// Returns a digest of the names, lengths and times of the files below `directories`.
-async fn stamp(directories: Vec<OtherData>) -> u64 {
+/// Returns a digest of the names, lengths and times of the files below `directories`. The `mark` does not
+/// count, nor does the time of a directory, which it changes.
+async fn stamp(directories: Vec<OtherData>, mark: Option<Mark>) -> u64 {
     let walk = move || {
         let mut hasher = DefaultHasher::new();
         let entries = |directory: OtherData| {
@@ -392,8 +397,10 @@ async fn stamp(directories: Vec<OtherData>) -> u64 {
             all.into_iter().filter_entry(move |entry| directory.contains(entry.path()))
         };
         for entry in directories.into_iter().flat_map(entries).flatten() {
-            let state = entry.metadata().ok().map(|it| (it.len(), it.modified().ok()));
-            (entry.path(), state).hash(&mut hasher);
+            if mark.as_ref().is_none_or(|mark| mark.path != entry.path()) {
+                let file = entry.metadata().ok().filter(|it| !it.is_dir());
+                (entry.path(), file.map(|it| (it.len(), it.modified().ok()))).hash(&mut hasher);
+            }
         }
         hasher.finish()
     };

@@ -18,7 +18,7 @@ use super::settings::{
     Alone, Join, Probe, ProbeTls, Read, Source, Steps, SystemFile, SystemFileError, TestCommands,
 };
 use super::values::FileValues;
-use super::{cause, event, limit};
+use super::{cause, event, limit, mark};
 use crate::host::launch::Launch;
 use crate::legacy;
 use crate::profile::HostPort;
@@ -29,7 +29,7 @@ const KEYS: &[(&str, &str)] = &[
         "",
         "port data has_data unit user command start_timeout probe not_copied snapshot functions \
          certificates stop_code service read cause alone first join test values directories limit \
-         probe_tls relist after_start before_restart",
+         probe_tls relist after_start before_restart shut_out_file",
     ),
     ("service", "start stop running command"),
     (
@@ -354,6 +354,7 @@ impl SystemFile {
             snapshot: top.script("snapshot", OF_MEMBER)?,
             probe: probe(&top)?,
             not_copied: not_copied(&top)?,
+            shut_out_file: mark::parse(&top)?,
             certificates: top.script("certificates", OF_MEMBER)?,
             stop_code: top.value(
                 "stop_code",

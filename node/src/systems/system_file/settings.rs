@@ -58,6 +58,8 @@ pub struct SystemFile {
     pub(super) snapshot: Option<Script>,
     pub(super) probe: Probe,
     pub(super) not_copied: Vec<String>,
+    /// The path in the data directory of a file beside which the program refuses to start.
+    pub(super) shut_out_file: Option<String>,
     /// Prints the paths of the member's certificates.
     pub(super) certificates: Option<Script>,
     /// The exit code with which the member answers a request to stop.

@@ -266,6 +266,52 @@ fn two_writers_are_a_split_once_both_were_read_after_the_handover() {
 }
 
 #[test]
+fn a_replaced_primary_that_answers_splits_the_cluster_even_without_its_agent() {
+    for (members, expected) in [
+        ("wa w+ s+", "not-serving two-writers"),
+        ("wx w+ s+", "degraded member-missing"),
+        ("ws w+ s+", "degraded member-missing"),
+    ] {
+        let mut report = cluster(members, 60);
+        report.members[0].is_cut_off = true;
+        assert_eq!(outline(&report), expected, "{members}");
+    }
+    for members in ["sa w+ s+", "wa s+ s+", "fa w+ f+", "wa w+ f+"] {
+        let mut report = cluster(members, 60);
+        report.members[0].is_cut_off = true;
+        assert_ne!(report.verdict().cause, Some(Cause::TwoWriters), "{members}");
+    }
+}
+
+#[test]
+fn a_dead_member_that_serves_splits_the_cluster_once_the_survivor_runs() {
+    for (members, is_split) in [("w+ f+ fx", true), ("w+ fa fx", true), ("w+ fi fs", false)] {
+        let mut report = declaring(members, 60);
+        report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+        assert_eq!(outline(&report) == "not-serving two-writers", is_split, "{members}");
+        report.awaits_survivor = true;
+        assert_ne!(report.verdict().cause, Some(Cause::TwoWriters), "{members}");
+    }
+}
+
+#[test]
+fn a_dead_disk_beyond_the_cluster_is_a_second_writer_only_if_its_member_has_run_since() {
+    for (position, has_run, expected) in [
+        (9, true, "degraded two-writers"),
+        (9, false, "degraded member-missing"),
+        (7, true, "degraded member-missing"),
+    ] {
+        let mut report = declaring("w+ fs fx", 60);
+        report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+        let mut health = Health::new(MemberCondition::CannotStart, at(LOSS));
+        health.trouble = Trouble::new(cause::RAN_WHILE_SHUT_OUT, "", "").filter(|_| has_run);
+        report.members[1].health = Some(health);
+        report.members[1].note.as_mut().unwrap().reading.position = Some(position);
+        assert_eq!(outline(&report), expected, "{position} {has_run}");
+    }
+}
+
+#[test]
 fn a_declaration_ends_the_outage_only_when_its_survivor_runs() {
     let mut report = declaring("w+ fx fx", 200);
     report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);

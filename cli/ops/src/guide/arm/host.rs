@@ -10,7 +10,9 @@ use quorate_attest::remediation::Touch;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
 use quorate_node::config::managed::{GatedMember, is_wiped};
-use quorate_node::gate::{AskFailed, Gate, ask_limits, ask_participation, ask_to_read_stopped};
+use quorate_node::gate::{
+    AskFailed, Gate, Marks, ask_limits, ask_participation, ask_to_read_stopped,
+};
 use quorate_node::host::arming;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -193,6 +195,10 @@ impl Host<'_> {
                 return Err(failure);
             }
             set_mode(self.config, HostMode::Watching)?;
+        }
+        // Afterwards there is no gate, and the agent may not write to the data.
+        if !self.gate.is_barred() {
+            Marks::of(self.config).remove().map_err(|why| refused(why.to_string()))?;
         }
         self.programs.install("disarm").await
     }

@@ -5,6 +5,7 @@
 mod describe;
 mod evidence;
 mod outage;
+mod shut_out;
 mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,7 +56,7 @@ pub enum Cause {
     NoWrites,
     /// An agent reports that progress is overdue.
     Stalled,
-    /// Several members write, each as the only one.
+    /// Several members write, each as the only one; or a member that is shut out does, or has.
     TwoWriters,
     /// No member serves, and the system needs one of them to start alone.
     ColdStart,
@@ -141,7 +142,7 @@ pub enum Concern {
 impl ClusterReport {
     /// Judges the cluster.
     pub fn verdict(&self) -> ClusterHealth {
-        self.with_states_compared().as_ref().unwrap_or(self).judge_by_roster()
+        self.with_shut_out(self.with_states_compared().as_ref().unwrap_or(self).judge_by_roster())
     }
 
     fn judge_by_roster(&self) -> ClusterHealth {

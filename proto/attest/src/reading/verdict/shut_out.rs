@@ -1,0 +1,84 @@
+//! A member that a decision has shut out, but that takes writes or has taken some since (*one-writer*).
+
+use super::describe::names;
+use super::{Cause, ClusterHealth, FirstStep, HANDOVER, ServiceState};
+use crate::mutant;
+use crate::reading::declared::beyond;
+use crate::reading::health::cause;
+use crate::reading::report::{ClusterReport, MemberReport, Seat};
+use crate::reading::{ReadingNote, Role};
+
+impl ClusterReport {
+    /// Adds such members to the `verdict` on the others.
+    pub(super) fn with_shut_out(&self, verdict: ClusterHealth) -> ClusterHealth {
+        if verdict.cause == Some(Cause::TwoWriters) || mutant::is("shut-out-writer-unreported") {
+            return verdict;
+        }
+        let shut_out = || self.members.iter().filter(|one| self.is_succeeded(one));
+        let running = Vec::from_iter(shut_out().filter(|one| self.may_write(one)));
+        if !running.is_empty() {
+            let summary = format!(
+                "it is split: {} may take writes despite the decision that shut {} out; keep \
+                 clients away, and stop the member on each such host",
+                names(&running),
+                if running.len() == 1 { "it" } else { "them" }
+            );
+            let cause = (ServiceState::NotServing, Cause::TwoWriters);
+            return self.conclude(cause, None, summary, FirstStep::Doctor);
+        }
+        let grown = Vec::from_iter(shut_out().filter(|one| self.has_own_writes(one)));
+        if grown.is_empty() {
+            return verdict;
+        }
+        let summary = format!(
+            "{}; it was split: {} ran while shut out, and may have acknowledged writes that the \
+             cluster lacks; save those from that data, which a return sets aside",
+            verdict.summary,
+            names(&grown)
+        );
+        // An outage keeps its own cause, which selects the steps that end it.
+        if matches!(verdict.state, ServiceState::NotServing | ServiceState::Unknown) {
+            return ClusterHealth { summary, ..verdict };
+        }
+        let cause = (ServiceState::Degraded, Cause::TwoWriters);
+        self.conclude(cause, verdict.since, summary, FirstStep::Status)
+    }
+
+    /// Returns whether the cluster has gone on without `member`. An isolated member of a quorum can only
+    /// join the others, and an isolated follower takes no writes.
+    fn is_succeeded(&self, member: &MemberReport) -> bool {
+        if member.seat == Seat::Dead {
+            return !self.awaits_survivor;
+        }
+        let has_taken_over = |other: &MemberReport| {
+            other.name != member.name
+                && other.role() == Some(Role::Writer)
+                && other.running_note(self.now).is_some()
+                && other.role_since.is_some_and(|since| self.now.since(since) >= HANDOVER)
+        };
+        member.is_cut_off
+            && member.role() != Some(Role::Follower)
+            && !self.needs_quorum()
+            && self.voters().any(has_taken_over)
+    }
+
+    /// Goes by the member's own agent, or else by the other agents' probes, which cannot tell whether a
+    /// member that answers also writes.
+    fn may_write(&self, member: &MemberReport) -> bool {
+        if let Some(note) = member.running_note(self.now) {
+            return note.reading.serving == Some(true);
+        }
+        let is_stopped = member.live_note(self.now).is_some_and(ReadingNote::is_stopped);
+        member.answers == Some(true) && !is_stopped
+    }
+
+    /// Returns whether `member` has run since it was shut out, and holds data beyond the cluster's. The
+    /// last word of its agent counts, because that data stays when the host is turned off again.
+    fn has_own_writes(&self, member: &MemberReport) -> bool {
+        let trouble = member.health.as_ref().and_then(|health| health.trouble.as_ref());
+        let has_run = trouble.is_some_and(|it| it.cause.as_str() == cause::RAN_WHILE_SHUT_OUT);
+        let Some(own) = member.note.as_ref().filter(|_| has_run) else { return false };
+        let others = self.readings(|one| one.seat == Seat::Voter && !one.is_cut_off);
+        others.leading().and_then(|(_, kept)| beyond(own, &kept.reading)) > Some(0)
+    }
+}
