@@ -6,7 +6,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -38,6 +38,29 @@ impl Guarded {
     /// Like [`Self::start`], with `more` options for `quorate init`.
     #[must_use]
     pub fn start_with(quorate: &Path, dir: &Path, variables: &[&str], more: &[&str]) -> Self {
+        Self::launch((quorate, dir), variables, more, |_, _| "save \"\"\n".to_owned())
+    }
+
+    /// Like [`Self::start`], with Redis's default persistence, and n2 and n3 as replicas of n1.
+    #[must_use]
+    pub fn replicated(quorate: &Path, dir: &Path, variables: &[&str]) -> Self {
+        Self::launch((quorate, dir), variables, &[], |name, first_port| {
+            let own = format!("dbfilename {name}.rdb\nrepl-diskless-sync-delay 0\n");
+            if name == MEMBERS[0] {
+                own
+            } else {
+                format!("{own}replicaof 127.0.0.1 {first_port}\n")
+            }
+        })
+    }
+
+    /// `settings` returns further lines for a member, given the port of the first.
+    fn launch(
+        (quorate, dir): (&Path, &Path),
+        variables: &[&str],
+        more: &[&str],
+        settings: fn(&str, u16) -> String,
+    ) -> Self {
         let (dir, first_port) = (dir.canonicalize().expect("a directory"), ports::block(3));
         let each = || MEMBERS.into_iter().zip(first_port..);
         let members: Vec<_> =
@@ -52,9 +75,10 @@ impl Guarded {
         let prefix: Vec<String> = ["env"].iter().chain(variables).map(|it| (*it).into()).collect();
         for (name, port) in each() {
             let config = format!(
-                "bind 127.0.0.1\nport {port}\ndaemonize yes\nsave \"\"\ndir {}\npidfile {}\n",
+                "bind 127.0.0.1\nport {port}\ndaemonize yes\ndir {}\npidfile {}\n{}",
                 this.dir.display(),
-                this.deployment.pid_file(name).display()
+                this.deployment.pid_file(name).display(),
+                settings(name, first_port)
             );
             std::fs::write(this.config(name), config).expect("a configuration");
             let status = Command::new("redis-server").arg(this.config(name)).status();
@@ -107,6 +131,19 @@ impl Guarded {
             stream.read_exact(&mut answer).ok().map(|()| answer)
         };
         ping() == Some(*b"+PONG")
+    }
+
+    /// Sends the lines of `commands` to the member at index `at`, and returns the answers.
+    #[must_use]
+    pub fn ask(&self, at: usize, commands: &str) -> String {
+        let mut client = Command::new("redis-cli");
+        client.args(["-p", &self.port(at).to_string()]).stdin(Stdio::piped());
+        let client = client.stdout(Stdio::piped()).stderr(Stdio::null()).spawn();
+        let mut client = client.expect("redis-cli is installed");
+        // A client that reaches no server may have exited already.
+        drop(client.stdin.take().expect("its input").write_all(commands.as_bytes()));
+        let output = client.wait_with_output().expect("its output");
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
     }
 
     /// Freezes a member with SIGSTOP.

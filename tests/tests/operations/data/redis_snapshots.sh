@@ -20,10 +20,9 @@ write_key() {
     eventually redis_at 1 -e set key "$1"
     for n in 2 3; do eventually says "$1" redis_at "$n" get key; done
 }
-crash_and_restart() {
+crash() {
     kill_member 1
     eventually member 1 '.source == "READING_SOURCE_DISK"'
-    propose restart member:n1
 }
 
 # A backup holds what was saved, and says so.
@@ -48,14 +47,18 @@ redis_at 3 config rewrite
 redis_at 1 save
 saved=$(offset)
 for n in 1 2; do eventually member "$n" "(.position | tonumber) >= $((saved + 28))"; done
-crash_and_restart
+crash
+propose restart member:n1
 says 'effective.*data loss of 1.1, by n1: none' decide
 says unsaved redis_at 1 get key
 
-# A write is one.
+# A write is one. The vote must accept it, and the outcome states it.
 write_key lost
-written=$(offset)
-eventually member 2 "(.position | tonumber) >= $written"
-crash_and_restart
-refused 'harmful.*data loss of 1.2, by n1: [1-9]' decide
+crash
+refused 'data loss would be [1-9]' propose restart member:n1
+loss=$(grep -oE 'data loss would be [0-9]+' said | awk '{ print $NF; exit }')
+says lost redis_at 2 get key
+propose restart member:n1 --accept-loss "$loss"
+says "effective.*data loss of 1.2, by n1: $loss" decide
+eventually says unsaved redis_at 2 get key
 echo passed

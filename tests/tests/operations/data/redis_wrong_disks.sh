@@ -25,17 +25,19 @@ done
 start_daemons
 start_members 1 2 3
 
-# A primary that has never saved is meant to start empty.
+# A primary that has never saved starts empty only by a vote.
 eventually redis_at 1 -e set key cached
 everywhere cached
 redis_at 2 -e --rdb foreign
 kill_member 1
-start_members 1
+refused 'replicas would copy its last save' start_member 1
+says cached redis_at 2 get key
+eventually propose restart member:n1 --param planned=yes --accept-loss any
+says effective decide
 
 save old
 cp redis1/dump.rdb older
 save new
-redis_at 1 set unsaved 1
 kill_member 1
 mv redis1/dump.rdb own
 refused 'its data is gone' start_member 1
@@ -46,7 +48,7 @@ refused 'another history' start_member 1
 quorate status
 says new redis_at 2 get key
 
-# Its own file starts, although the crash has lost the last write. So does a wiped replica.
+# Its own file starts. So does a wiped replica.
 kill_member 3
 rm redis3/dump.rdb
 start_member 3
@@ -60,7 +62,7 @@ printf '%s\n' flushall save | redis_at 1
 kill_member 1
 start_member 1
 
-# An append-only file shows only whether it is there. A vote starts the primary without it.
+# An append-only file has no offset, but must be there and not older. A vote starts the primary without it.
 eventually redis_at 1 -e config set appendonly yes
 redis_at 1 config rewrite
 redis_at 1 set key logged
@@ -73,6 +75,18 @@ refused 'its data is gone' start_member 1
 mv unmounted/* redis1
 start_member 1
 everywhere logged
+cp -r redis1 earlier
+redis_at 1 set key newer
+everywhere newer
+eventually grep -q " $(stat -c %s redis1/appendonlydir/*.incr.aof) " prod/agent-n1/data/member.files
+kill_member 1
+mv redis1/appendonlydir own-log
+cp -r earlier/appendonlydir redis1
+refused 'lacks writes that it had' start_member 1
+rm -r redis1/appendonlydir
+mv own-log redis1/appendonlydir
+start_member 1
+everywhere newer
 kill_member 1
 rm -r redis1/*
 refused 'its data is gone' start_member 1

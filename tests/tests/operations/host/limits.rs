@@ -70,7 +70,9 @@ fn a_leaking_member_is_restarted_and_then_limited() {
         let line = info.lines().find_map(|line| line.strip_prefix("used_memory:"));
         line.and_then(|bytes| bytes.trim().parse::<u64>().ok()).expect("its memory")
     };
-    fill(&site, 1);
+    // A restart would lose keys, which this server does not save. A cached script is only memory.
+    let script = "head -c 21000000 /dev/zero | tr '\\0' ' '";
+    run(&["sh", "-c", &format!("{script} | redis-cli -p {} -x script load", site.guarded.port(1))]);
     // Agents propose the restart, which needs an operator because the member still answers.
     let deployment = &site.guarded.deployment;
     let proposed = poll(WITHIN, || {
