@@ -192,7 +192,7 @@ impl Gate {
     /// # Errors
     /// It would lose acknowledged data that no vote has given up, or the member could not start again.
     pub fn check_loss(&self, touch: Touch) -> Result<(), HeldBack> {
-        loss::check(&self.config, touch, || self.newest_charter(), self.clock.now())
+        loss::check(&self.config, (touch, true), || self.newest_charter(), self.clock.now())
     }
 
     /// Asks that about a start, which a watched host's gate does not do by itself.
@@ -200,8 +200,14 @@ impl Gate {
     /// # Errors
     /// [`Refusal::Loss`].
     pub fn check_start_loss(&self) -> Result<(), Refusal> {
+        self.start_loses_nothing(true)
+    }
+
+    /// An agent that has not answered is not awaited a second time.
+    fn start_loses_nothing(&self, has_agent: bool) -> Result<(), Refusal> {
         let refused = |why| Refusal::Loss { member: self.who.member.clone(), why: Box::new(why) };
-        self.check_loss(Touch::Start).map_err(refused)
+        let (asked, now) = ((Touch::Start, has_agent), self.clock.now());
+        loss::check(&self.config, asked, || self.newest_charter(), now).map_err(refused)
     }
 
     /// Returns the newest charter that this host has verified.
@@ -367,7 +373,7 @@ impl Gate {
             }
             warnings
                 .extend(self.disk.judge(report, (&place, readmission), || self.is_slot_taken())?);
-            self.check_start_loss()?;
+            self.start_loses_nothing(has_agent)?;
         }
         match place.mark(readmission) {
             Ok(()) => {}

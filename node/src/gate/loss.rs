@@ -3,7 +3,6 @@
 //! The agent answers it, because it also has the other agents' readings and knows what a vote has
 //! accepted. Without an agent, the gate asks the members itself.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -18,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::ask::{ask_loss, within_time};
+use super::disk::as_owner;
 use crate::action::{Permits, Precondition, Unsaved};
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -140,32 +140,37 @@ pub(crate) async fn ask_in_agent(
 /// Has the question answered for a gate or a command. This call blocks.
 pub(super) fn check(
     config: &Config,
-    touch: Touch,
+    (touch, may_have_agent): (Touch, bool),
     charter: impl FnOnce() -> Charter,
     now: LogTime,
 ) -> Result<(), HeldBack> {
-    if let Ok(answer) = ask_loss(&config.data_dir, touch) {
+    if may_have_agent && let Ok(answer) = ask_loss(&config.data_dir, touch) {
         return answer.map_or(Ok(()), Err);
     }
     let memory = MemberMemory::load(&config.data_dir).unwrap_or_default();
     if touch == Touch::Start && memory.known().is_decided {
         return Ok(());
     }
-    let unsaved = match read_without_agent(config, touch) {
-        Ok(unsaved) => unsaved,
+    let here = || {
+        let Some(unsaved) = read_without_agent(config, touch).map_err(|why| why.to_string())?
+        else {
+            return Ok(None);
+        };
+        let (charter, Config { cluster, member, name, .. }) = (charter(), config);
+        let mut all = memory.alone(&charter, name, now);
+        let names = (charter.origin, cluster.clone(), name.clone());
+        let forecast = Forecast::of_unsaved((touch, member), &unsaved, (&mut all, &names), |_| {});
+        Ok(forecast.map(|it| HeldBack::new((cluster, member), &it, unsaved)))
+    };
+    match as_owner(config, &["--loss", touch.as_str()], here) {
+        Ok(answer) => answer.map_or(Ok(()), Err),
         Err(why) if is_lazy_writer(&memory) => {
             let fact = format!("its disk cannot be compared with its followers: {why}");
             let cure = "start its agent".to_owned();
-            return Err(HeldBack { check: KEEPS_DATA.to_owned(), fact, cure, vote: None });
+            Err(HeldBack { check: KEEPS_DATA.to_owned(), fact, cure, vote: None })
         }
-        Err(_) => None,
-    };
-    let Some(unsaved) = unsaved else { return Ok(()) };
-    let (charter, Config { cluster, member, name, .. }) = (charter(), config);
-    let mut all = memory.alone(&charter, name, now);
-    let names = (charter.origin, cluster.clone(), name.clone());
-    let forecast = Forecast::of_unsaved((touch, member), &unsaved, (&mut all, &names), |_| {});
-    forecast.map_or(Ok(()), |it| Err(HeldBack::new((cluster, member), &it, unsaved)))
+        Err(_) => Ok(()),
+    }
 }
 
 /// Returns whether the member was last read as a writer that acknowledges writes before it saves them.
@@ -175,10 +180,6 @@ fn is_lazy_writer(memory: &MemberMemory) -> bool {
 }
 
 fn read_without_agent(config: &Config, touch: Touch) -> io::Result<Option<Unsaved>> {
-    // Root must not run the agent's commands.
-    if std::fs::metadata(&config.data_dir)?.uid() != rustix::process::geteuid().as_raw() {
-        return Err(io::Error::other("no agent answers"));
-    }
     let config = config.clone();
     within_time(move || {
         let adapters = config.adapters(&Permits::default());

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_attest::remediation::Touch;
 use quorate_node::config::Config;
-use quorate_node::gate::{ACCEPTED_FOR, ACCEPTED_LOG, accept_disk, read_disk_for_root};
-use quorate_ops::failure::Failure;
+use quorate_node::gate::{ACCEPTED_FOR, ACCEPTED_LOG, Gate, accept_disk, read_disk_for_root};
+use quorate_node::host::clock::Clock;
+use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;
 
@@ -34,6 +36,9 @@ pub(crate) struct ReadArgs {
     /// Also run the reader that may write
     #[arg(long)]
     open: bool,
+    /// Instead, print why a start, a stop or a restart must be held back
+    #[arg(long, value_name = "STEP", conflicts_with = "open")]
+    loss: Option<Touch>,
 }
 
 #[derive(Serialize)]
@@ -71,6 +76,13 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
 pub(super) fn read(args: &ReadArgs, env: &Env) -> CommandResult {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
+    if let Some(touch) = args.loss {
+        let gate =
+            Gate::of(&config, Clock::system()).map_err(|why| Failure::config(chain(&why)))?;
+        let answer = serde_json::to_vec(&gate.check_loss(touch).err());
+        env.printer.raw(&answer.map_err(|why| Failure::config(why.to_string()))?)?;
+        return Ok(Exit::Ok);
+    }
     env.printer.raw(read_disk_for_root(&config, args.open).map_err(Failure::config)?.as_bytes())?;
     Ok(Exit::Ok)
 }

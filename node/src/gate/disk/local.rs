@@ -9,6 +9,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::read::{Depth, examine};
@@ -33,9 +34,19 @@ pub(super) fn read(config: &Config, depth: Depth) -> Result<DiskReport, String> 
     if mutant::is("gate-reads-only-by-agent") {
         return Ok(DiskReport::remembered(config, DiskError::Unsupported(None)));
     }
+    let flags = Vec::from_iter((depth == Depth::Open).then_some("--open"));
+    as_owner(config, &flags, || read_here(config, depth))
+}
+
+/// Runs `here` as the agent's user, or else has `agent read-disk` with `flags` give the same answer.
+pub(in crate::gate) fn as_owner<T: DeserializeOwned>(
+    config: &Config,
+    flags: &[&str],
+    here: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
     let folder = std::fs::metadata(&config.data_dir).map_err(words)?;
     if folder.uid() == rustix::process::geteuid().as_raw() {
-        return read_here(config, depth);
+        return here();
     }
     // Root must neither run the agent's commands nor leave files that the agent cannot read.
     let inherited = std::env::vars_os().filter(|(name, _)| {
@@ -45,7 +56,7 @@ pub(super) fn read(config: &Config, depth: Depth) -> Result<DiskReport, String> 
         .arg0("quorate")
         .args(["agent", "read-disk", "--config"])
         .arg(std::path::absolute(&config.file).map_err(words)?)
-        .args((depth == Depth::Open).then_some("--open"))
+        .args(flags)
         .env_clear()
         .envs(inherited)
         .current_dir("/")

@@ -21,6 +21,7 @@ use quorate_attest::reading::data::{DiskClass, Start};
 
 pub use self::accept::{ACCEPTED_FOR, ACCEPTED_LOG, accept_disk};
 pub(crate) use self::follow::follow_disk;
+pub(super) use self::local::as_owner;
 pub use self::local::read_disk_for_root;
 pub(super) use self::read::{Depth, READ_STOPPED_MAX, read_for_gate, read_stopped};
 use self::reader::Reader;

@@ -59,6 +59,7 @@ impl LedgerAdapter {
             let is_older =
                 own.is_none() && blocking::run(move || files.is_older(&directory)).await.ok()?;
             return is_older.then(|| Unsaved {
+                held: Some(Reading::default()),
                 cause: "its files are older than those of its last run".to_owned(),
                 cure: format!("put its own data back; or {rejoin}"),
                 ..Unsaved::default()

@@ -1,10 +1,9 @@
-//! Withholds the vote for a restart that would lose data, by the signed readings (*last-copy*).
+//! Withholds the vote for an automatic restart that would lose data, by the signed readings (*last-copy*).
 
 use std::time::Duration;
 
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
-use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::weigh::{self, Change};
@@ -22,11 +21,10 @@ const READINGS_MAX: Duration = Duration::from_secs(1);
 pub(super) struct LossCheck {
     readings: Readings,
     target: MemberId,
-    accepted: AcceptedLoss,
 }
 
 impl Monitor {
-    /// Returns the check, if `proposal` may start a writer that others copy.
+    /// Returns the check, if automation asks for what may start a writer that others copy.
     pub(super) fn loss_check(
         &self,
         state: &MonitorState,
@@ -35,6 +33,7 @@ impl Monitor {
     ) -> Option<Box<LossCheck>> {
         let target =
             proposal.target_member().filter(|_| proposal.kind.touch() == Touch::Restart)?;
+        history.charter().agent(&proposal.proposer)?;
         let readings = self.readings();
         let has_followers = readings.known_data().replication != Replication::Quorum
             && matches!(readings.own()?.reading.role, Some(Role::Writer | Role::Follower));
@@ -43,15 +42,14 @@ impl Monitor {
             state.liveness.view(&target, self.clock.now()),
             MemberView::Suspected(it) if self.leads_to_failover(history.charter(), &it)
         );
-        let accepted = AcceptedLoss::of(proposal);
-        (has_followers && !is_awaited).then(|| Box::new(LossCheck { readings, target, accepted }))
+        (has_followers && !is_awaited).then(|| Box::new(LossCheck { readings, target }))
     }
 }
 
 impl LossCheck {
     /// Returns the reason for an abstention as its error.
     pub(super) async fn run(&self) -> Result<(), String> {
-        let Self { readings, target, accepted } = self;
+        let Self { readings, target } = self;
         let Ok(Ok(all)) = tokio::time::timeout(READINGS_MAX, readings.of_cluster()).await else {
             return Ok(());
         };
@@ -60,7 +58,7 @@ impl LossCheck {
         };
         let loss = weigh::loss(&all, target, Change::Start, &disk.reading).loss;
         // Only the target's agent can tell whether data without a position is complete.
-        if accepted.covers(Loss { has_unknown: false, ..loss }) {
+        if loss.known == 0 {
             return Ok(());
         }
         Err(format!("the start of {target} would have a data loss of {loss}; see `quorate status`"))

@@ -1,16 +1,19 @@
 //! Growing a ledger back and restarting its members, against the fake with version A's defects.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
 use quorate_node::action::{Action, Adapter, MeasuredEffect, Permits};
 use quorate_node::adapters::Adapters;
+use quorate_node::config::Config;
+use quorate_node::gate::{Gate, HeldBack};
 use quorate_node::host::GateConfig;
+use quorate_node::host::clock::Clock;
 
 use super::ledger_dead_cluster::{
     DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,
@@ -18,6 +21,7 @@ use super::ledger_dead_cluster::{
 use super::tls::Pki;
 use crate::common::adapter::{SOON, action_with, order, paused_once};
 use crate::common::eventually;
+use crate::common::world::World;
 
 /// Executes both parts of a reseat, and returns the seat's verdict.
 async fn reseat(dead: &DeadCluster, deadline: Duration) -> MeasuredEffect {
@@ -222,6 +226,42 @@ async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
 const PROCESS: &str = "[probe]\naddress = \"command:///bin/false\"\n\
     [member_process]\ncommand = [\"/bin/true\"]\npid_file = \"pid\"\nstop_grace_ms = 30000\n";
 
+/// Asks what `system arm` and the gate ask, while no agent runs.
+async fn held_back(config: &Config, touch: Touch) -> Option<HeldBack> {
+    std::fs::create_dir_all(&config.data_dir).expect("the agent's directory");
+    std::fs::write(&config.charter, World::new().charter.to_bytes()).expect("a charter");
+    let gate = Gate::of(config, Clock::system()).expect("a gate");
+    tokio::task::spawn_blocking(move || gate.check_loss(touch).err()).await.expect("an answer")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_version_b_starts_on_its_own_files_and_not_on_older_ones() {
+    let (dead, pki) = (two_nodes().await, Pki::new());
+    dead.world.lock().await.version_b = true;
+    let data = &dead.survivor.data;
+    std::fs::write(data.join("cluster_id"), "7").expect("the file of version B");
+    let config = pki.load(&format!("{PROCESS}{}", dead.table(data, ""))).expect("a configuration");
+    assert_eq!(held_back(&config, Touch::Restart).await, None);
+    let adapters = config.adapters(&Permits::default()).expect("adapters");
+    let ledger = adapters.of(Kind::AddMember).expect("a ledger");
+    let reader = ledger.roles().reader.expect("a reader");
+    reader.read_running(SOON).await.expect("a reading");
+    let noted = config.data_dir.join("member.files");
+    eventually("its files are noted", || noted.exists()).await;
+
+    let supervisor = &dead.survivor.supervisor;
+    supervisor.kill(supervisor.find().expect("it runs")).await.expect("it ends");
+    let port = dead.ports[0];
+    eventually("it is silent", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err()).await;
+    assert_eq!(reader.read_unsaved(false, SOON).await, None);
+    for entry in std::fs::read_dir(data).expect("its files").flatten() {
+        let earlier = SystemTime::now() - Duration::from_secs(3_600);
+        std::fs::File::open(entry.path()).and_then(|it| it.set_modified(earlier)).expect("a time");
+    }
+    let refusal = held_back(&config, Touch::Start).await.expect("older files");
+    assert!(refusal.fact.contains("older than those of its last run"), "{refusal:?}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harmful() {
     let (dead, pki) = (two_nodes().await, Pki::new());
@@ -236,12 +276,9 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     let adapters = config.adapters(&Permits::default()).expect("adapters");
     let restarter = adapters.of(Kind::Restart).expect("it restarts");
     let before = prepared(&*restarter, &action_with(Kind::Restart, "member:n1", &[])).await;
-    let ledger = adapters.of(Kind::AddMember).expect("a ledger");
-    let reader = ledger.roles().reader.expect("a reader");
-    let unsaved = reader.read_unsaved(true, SOON).await.expect("version A keeps nothing");
-    assert!(unsaved.is_running && unsaved.held.is_some_and(|held| held.position > Some(0)));
-    assert_eq!(unsaved.kept.position, Some(0));
-    assert!(unsaved.cure.contains("rejoin member:n1"), "{}", unsaved.cure);
+    let refusal = held_back(&config, Touch::Restart).await.expect("version A keeps nothing");
+    assert_eq!(refusal.check, "restart-keeps-data");
+    assert!(refusal.cure.contains("rejoin member:n1"), "{refusal:?}");
 
     let judge = adapters
         .of(Kind::AddMember)

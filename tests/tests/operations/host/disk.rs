@@ -230,3 +230,23 @@ fn the_how_to_cleans_a_disk_and_raises_a_limit() {
     site.follow("care-for-a-host");
     assert!(!old.exists() && site.accepts_writes(1));
 }
+
+#[test]
+#[ignore = "needs root and redis-server"]
+fn a_member_whose_disk_is_full_is_not_stopped_for_a_restart() {
+    let mut site = Site::bare(&[]);
+    let path = site.dir.path().join("volume");
+    let _mount = Mount::new(&["-t", "tmpfs", "-o", "size=1m", "tmpfs"], &path);
+    take_space(&mut File::create(path.join("filler")).expect("a file"), 2 << 20);
+    let directory = format!("QUORATE__GATE__DIRECTORY={}", path.display());
+    site.guarded.restart_agent(0, &["env".to_owned(), directory]);
+    let deployment = &site.guarded.deployment;
+    wait_until("status names the cause", WITHIN, || {
+        deployment.json(&["status"]).to_string().contains("disk-full")
+    });
+    let before = deployment.pid("n1");
+    let refused = deployment.quorate(&["restart", "n1", "--reason", "upgrade", "--confirm"]);
+    let said = String::from_utf8_lossy(&[refused.stdout, refused.stderr].concat()).into_owned();
+    assert!(!refused.status.success() && said.contains("can-start"), "{said}");
+    assert_eq!(deployment.pid("n1"), before);
+}
