@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::reading::health::Trouble;
+use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Fork, Reading, Role};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use zeroize::Zeroizing;
@@ -160,7 +160,7 @@ impl Info {
         if self.has_failed_to_save() {
             let cure = "check its disk and its log, then run BGSAVE";
             reading.trouble =
-                Trouble::new("not-saving", "its last save has failed", cure).map(Box::new);
+                Trouble::new(cause::NOT_SAVING, "its last save has failed", cure).map(Box::new);
         }
         // Only an append-only file is written before the answer.
         reading.copies = (role == Some(Role::Writer) && !self.has_log()).then_some(0);

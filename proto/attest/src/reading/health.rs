@@ -57,8 +57,6 @@ pub mod cause {
     pub const LOGIN_REFUSED: &str = "login-refused";
     /// The member's start waits at its gate.
     pub const GATE_CLOSED: &str = "gate-closed";
-    /// The member's start would lose acknowledged data, and is held back.
-    pub const WOULD_LOSE_DATA: &str = "would-lose-data";
     /// The member has run after a decision shut it out.
     pub const RAN_WHILE_SHUT_OUT: &str = "ran-while-shut-out";
     /// The member has reached a halt that its operators have planned, as for an upgrade.
