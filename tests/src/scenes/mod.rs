@@ -75,6 +75,7 @@ mod second_choice;
 mod settled_writers;
 mod settlements;
 mod seven_keys;
+mod shut_out;
 mod silent_executor;
 mod starts;
 mod stops;
@@ -203,6 +204,7 @@ pub const ALL: &[Scene] = &[
     scene("signing-state", "a validator's signing state is reset before a restart", readers::signing_state),
     scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),
     scene("start-by-hand", "a dead member is started past its gate and its manager", stops::start_by_hand),
+    scene("shut-out", "the data of dead members is marked, and one of them runs all the same", shut_out::play),
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene("one-stop", "one dead member has a signed stop, and another a cached head", cached_heads::one_stop),

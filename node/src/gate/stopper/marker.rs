@@ -1,4 +1,4 @@
-//! Keeps the member's [mark](crate::host::mark) and its [record](ShutOut) in step with the verified log.
+//! Keeps the member's mark and the record `member.shut-out` in step with the verified log.
 //!
 //! Every check derives both from the log anew, so a crash at any point is repaired by the next one. The check
 //! precedes each execution: a member is marked before it is fenced, and unmarked before it is brought back.
@@ -46,7 +46,7 @@ enum Wanted {
 
 /// Marks and unmarks this agent's member.
 #[derive(Debug)]
-pub(crate) struct Marker {
+pub struct Marker {
     cluster: ClusterId,
     member: MemberId,
     identity: HostIdentity,
@@ -68,14 +68,16 @@ struct Files {
 }
 
 impl Marker {
-    pub(crate) fn new(config: &Config, identity: HostIdentity) -> Self {
+    /// Creates the marker of the member that `config` names.
+    #[must_use]
+    pub fn new(config: &Config, identity: HostIdentity) -> Self {
         let files = Files::new(Marks::of(config), config.gate.directory.clone(), &config.data_dir);
         let (cluster, member) = (config.cluster.clone(), config.member.clone());
         Self { cluster, member, identity, files: Arc::new(Mutex::new(files)) }
     }
 
     /// Applies `view`. `own` is the agent's newest reading of its member.
-    pub(super) async fn check(&self, view: &View, own: Option<ReadingNote>) {
+    pub async fn check(&self, view: &View, own: Option<ReadingNote>) {
         let Some(wanted) = self.wanted(view) else { return };
         let Ok(mut files) = Arc::clone(&self.files).try_lock_owned() else { return };
         if wanted == Wanted::Unmarked && files.is_unmarked {

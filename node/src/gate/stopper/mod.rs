@@ -15,7 +15,7 @@ use quorate_attest::mutant;
 use tokio::sync::watch;
 
 pub use self::brake::{Brake, Means};
-pub(crate) use self::marker::Marker;
+pub use self::marker::Marker;
 pub use crate::action::Halted;
 use crate::host::held::{self, HeldFile};
 use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, enough, readmission};

@@ -28,6 +28,12 @@ fn dedicated_coordinators_recover_etcd_although_runs_are_interrupted_and_repeate
 }
 
 #[test]
+#[ignore = "three minutes; needs etcd, etcdctl and jq"]
+fn a_dead_member_refuses_a_start_by_hand_and_one_that_ran_unmarked_is_reported() {
+    manual::run_script(&["disaster/declare_dead/shut_out"], "", "10m");
+}
+
+#[test]
 #[ignore = "a minute; needs etcd, etcdctl and jq"]
 fn operators_who_begin_at_once_end_with_one_declaration() {
     manual::run_script(&["disaster/declare_dead/at_once"], "", "10m");

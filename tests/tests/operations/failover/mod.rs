@@ -6,4 +6,5 @@ mod how_to;
 mod loss;
 mod postgres;
 mod service;
+mod shut_out;
 mod site;
