@@ -184,7 +184,7 @@ impl FileAdapter {
     }
 
     /// Returns whether more of the member runs than its gate, such as the container around that gate.
-    async fn is_past_gate(&self) -> Result<bool, String> {
+    pub(super) async fn is_past_gate(&self) -> Result<bool, String> {
         Ok(self.service.running().await?.is_some_and(|run| !run.is_at_gate()))
     }
 

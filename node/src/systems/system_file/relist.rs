@@ -199,7 +199,8 @@ impl FileAdapter {
                         || self.here.is_only_member(log) && self.agent.is_member_down()
                 }
             };
-            if !is_due || !self.is_past_gate().await {
+            // Somebody may be working on a stopped member's files, so it gets its list once it runs again.
+            if !is_due || self.is_past_gate().await != Ok(true) {
                 continue;
             }
             let changed = Box::pin(self.change_list(relist, &members)).await;
@@ -211,11 +212,6 @@ impl FileAdapter {
                 }
             }
         }
-    }
-
-    /// Somebody may be working on a stopped member's files, so it gets its list once it runs again.
-    async fn is_past_gate(&self) -> bool {
-        matches!(self.service.running().await, Ok(Some(run)) if !run.is_at_gate())
     }
 
     async fn change_list(&self, relist: &Relist, members: &Members) -> Result<(), String> {
