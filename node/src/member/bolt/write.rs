@@ -149,7 +149,7 @@ fn encode(kind: u16, elements: &[Element]) -> io::Result<Vec<u8>> {
     let count = narrow::<u16>(elements.len() as u64)?;
     let mut page = [&[0; 8][..], &kind.to_ne_bytes(), &count.to_ne_bytes(), &[0; 4]].concat();
     let word = |number: usize| narrow::<u32>(number as u64).map(u32::to_ne_bytes);
-    let mut data = Vec::new();
+    let mut data: Vec<u8> = Vec::new();
     for (number, Element { flags, key, value }) in elements.iter().enumerate() {
         // An element gives the distance from itself to its key.
         let distance = word((elements.len() - number) * HEADER + data.len())?;

@@ -172,7 +172,7 @@ fn is_only_voter(data: &Path, log: &Path) -> io::Result<bool> {
 /// Runs etcd until its log has a snapshot after all that is committed now. etcd flushes its store before
 /// a snapshot, and each start alone commits at least two more entries.
 fn run_until_snapshot(launch: &Launch, data: &Path, log: &Path) -> io::Result<()> {
-    let committed = wal::commit(log)?;
+    let committed = wal::commit(log, Bolt::read(&data.join(DB), store::summary)?.applied)?;
     let mut command = launch.to_command()?;
     // The service manager must not take this start for the member's.
     let mut etcd = command.env_remove("NOTIFY_SOCKET").process_group(0).spawn()?;

@@ -358,10 +358,11 @@ pub(super) fn folder(settings: Option<&EtcdSettings>, data: &Path) -> PathBuf {
     set.unwrap_or_else(|| data.join(WAL))
 }
 
-/// Returns the commit index of the log in `folder`.
-pub(super) fn commit(folder: &Path) -> io::Result<u64> {
+/// Returns the commit index of the log in `folder`, whose store has `applied` some entries.
+pub(super) fn commit(folder: &Path, applied: u64) -> io::Result<u64> {
     let file = File::open(last_file(folder)?.0)?;
-    Ok(read(&file, file.metadata()?.len(), 0)?.state.map_or(0, |state| state.commit))
+    let tail = read_until(&file, file.metadata()?.len(), (0, applied), |_| false)?;
+    Ok(tail.state.map_or(0, |state| state.commit))
 }
 
 /// Returns whether the log in `folder` has just recorded a snapshot after the entry `index`.
@@ -369,7 +370,7 @@ pub(super) fn has_snapshot_after(folder: &Path, index: u64) -> io::Result<bool> 
     // etcd may have begun a new file since.
     for (path, _) in files(folder)?.iter().rev().take(2) {
         let file = File::open(path)?;
-        if read(&file, file.metadata()?.len(), 0)?.snapshot > index {
+        if read_until(&file, file.metadata()?.len(), (0, index), |_| false)?.snapshot > index {
             return Ok(true);
         }
     }
