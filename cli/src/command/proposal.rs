@@ -113,7 +113,7 @@ pub(crate) struct CreateArgs {
     expires: Option<Duration>,
     /// The most data that the action may lose, in its system's unit: N, unknown, N+unknown, unrelated or any
     /// [default: what the dry run finds for an irreversible kind; no known loss for failover,
-    /// activate-region, repair-data, resync and wipe-member; otherwise none]
+    /// activate-region, resync and wipe-member; otherwise none]
     #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
     accept_loss: Option<AcceptedLoss>,
     /// Also cast your own approving vote

@@ -200,10 +200,9 @@ impl DryRun {
     pub fn default_loss(&self, proposal: &Proposal) -> Option<Loss> {
         let found = self.loss()?;
         if proposal.kind.class() != Class::Irreversible {
-            // These are meant to lose nothing, so a known loss needs the proposer's own word. So does
-            // any loss of a start or a stop.
-            let changes_data = matches!(proposal.kind, Kind::Failover | Kind::RepairData);
-            return (changes_data && found.has_unknown).then_some(Loss::UNKNOWN);
+            // These are meant to lose nothing, so a loss needs the proposer's own word. But whoever
+            // replaces a lost primary has given up its unknown tail, as in a declaration.
+            return (proposal.kind == Kind::Failover && found.has_unknown).then_some(Loss::UNKNOWN);
         }
         let mut checks = self.results.iter().flat_map(|signed| &signed.statement.check);
         if checks.any(|it| it.name == FALLEN_CHECK) && !mutant::is("fall-accepted-by-default") {
