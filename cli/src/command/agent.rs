@@ -1,5 +1,6 @@
 //! `quorate agent`: runs, lists and enrols agents. Also submits operators' signed acts.
 
+mod cure;
 mod disk;
 mod enrol;
 mod hold;
@@ -94,6 +95,15 @@ Examples:
 Use it for the first start of a cluster, and after most of its members went down at once: automation
 restarts single members only. It waits for missing hosts and coordinators until it is interrupted.")]
     StartMember(start::StartArgs),
+    /// Run this host's own command for a cause that its member shows
+    #[command(after_help = "\
+Examples:
+  quorate agent cure nospace-alarm
+  quorate agent cure read-only --config prod/agent-n1/agent.toml --dry-run
+
+The command comes from this host's files, and runs with your rights. Nothing runs unless the member
+shows that cause now.")]
+    Cure(cure::CureArgs),
     /// Let this host's member start once on a disk that its gate cannot identify
     #[command(after_help = "\
 Examples:
@@ -150,6 +160,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Hold(args) => hold::hold(&args, env),
         Verb::Release(args) => hold::release(&args, env),
         Verb::StartMember(args) => block_on(start::start(&args, env)),
+        Verb::Cure(args) => block_on(cure::cure(&args, env)),
         Verb::AcceptDisk(args) => disk::accept(&args, env),
         Verb::ReadDisk(args) => disk::read(&args, env),
         Verb::UndoTimer { file } => block_on(async {

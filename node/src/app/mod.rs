@@ -11,6 +11,7 @@ mod checks;
 mod confirmations;
 mod consent;
 mod coordinators;
+mod cure;
 mod fences;
 mod first_start;
 mod health;
@@ -48,6 +49,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::confirmations::open_checks;
 use self::coordinators::Coordinators;
+pub use self::cure::{Cure, find_cure};
 use self::fences::{FenceProbe, Fenced};
 use self::first_start::FirstStart;
 pub use self::health::{ProcessState, Signs};

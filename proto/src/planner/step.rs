@@ -1,6 +1,6 @@
 //! One step of a recovery: what is done, where, and under which condition.
 
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{MemberId, Word};
 use quorate_attest::preflight::Loss;
 use quorate_attest::start::StartKind;
 
@@ -34,8 +34,8 @@ impl PlannedStep {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "each variant's description names its fields")]
 pub enum Operation {
-    /// Run the shell `command` that a member's agent gives as the cure.
-    Cure { member: MemberId, command: String },
+    /// Run the command that a member's own host has for `cause`.
+    Cure { member: MemberId, cause: Word },
     /// Apply a cure that has no command, and plan again.
     Repair(MemberId),
     /// Take a member out of the charter, with the keys of enough of the `operators`.

@@ -67,7 +67,7 @@ pub struct Condition {
     /// The cure for the cause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cure: Option<String>,
-    /// The command that does so.
+    /// The command that does so on the member's host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub command: Option<String>,
 }
@@ -85,7 +85,7 @@ impl Condition {
                 cause: trouble.map(|it| it.cause.to_string()),
                 detail: trouble.map(|it| it.detail.clone()),
                 cure: trouble.map(|it| it.cure.clone()),
-                command: trouble.and_then(|it| it.command.clone()),
+                command: trouble.and_then(|it| it.cure_on_host().map(String::from)),
             })
         };
         state.members.iter().filter_map(of).collect()

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use quorate_attest::terminal;
+use quorate_attest::{shell, terminal};
 
 use super::placeholder::{Mistake, Text, Values};
 use super::quoting::{Rewritten, plain_words, rewrite};
@@ -104,11 +104,11 @@ impl Script {
         Some(words.iter().map(|word| word.fill(values)).collect())
     }
 
-    /// Returns it for a shell that lacks the file's functions. The error is a function that it calls.
-    pub(super) fn without_functions(self) -> Result<Self, String> {
-        let alone = Self { functions: Box::default(), ..self.clone() };
-        let called = alone.programs().find(|word| self.defines(word)).map(str::to_owned);
-        called.map_or(Ok(alone), Err)
+    /// Returns it as shell text that sets its own variables, and so needs no arguments or environment.
+    pub(super) fn standalone(&self, values: &Values) -> String {
+        let variables = self.environment(values).into_iter().map(|(name, it)| name + "=" + &it);
+        let exports = variables.map(|it| shell::command(["export", it.as_str()]) + "\n");
+        exports.chain([self.text()]).collect()
     }
 
     fn defines(&self, function: &str) -> bool {

@@ -308,7 +308,7 @@ impl SystemFile {
     }
 
     pub(super) fn all_scripts(&self) -> impl Iterator<Item = &Script> {
-        let cures = self.causes.iter().filter_map(|cause| Some(&cause.command.as_ref()?.1));
+        let cures = self.causes.iter().filter_map(|cause| cause.command.as_ref());
         self.functions.iter().chain(self.scripts()).chain(cures).chain(self.test_scripts())
     }
 

@@ -13,7 +13,6 @@ use super::{CallResult, Monitor, MonitorState, beside, candidates};
 use crate::gate::grounds::report_roster;
 use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
-use crate::member::service::Manager;
 use crate::observe::own_health::needs_restart;
 use crate::probe::detect::Suspicion;
 use crate::probe::{NO_RESTART_FACT, Reading};
@@ -111,13 +110,10 @@ impl Monitor {
         fact.filter(|_| !self.leads_to_failover(charter, &failure))
     }
 
-    /// Returns the fact of a stop by hand, with the unit that a person would start.
+    /// Returns the fact of a stop by hand, if this host can start its member.
     fn stopped_by_hand(&self) -> Option<Fact> {
-        let mut fact: Fact = format!("{STOPPED_BY_HAND_FACT} {}", self.member).parse().ok()?;
-        if let Manager::Unit(unit) = self.adapters.remains.service()?.manager {
-            fact.extra = unit.name.parse().ok();
-        }
-        Some(fact)
+        self.adapters.remains.service()?;
+        format!("{STOPPED_BY_HAND_FACT} {}", self.member).parse().ok()
     }
 
     /// Takes note of who has it; what too few have is due again. A withdrawal counts where it is durable

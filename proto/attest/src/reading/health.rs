@@ -5,6 +5,7 @@
 use super::{ReadingNote, Source};
 use crate::id::{MemberId, Word};
 use crate::log_time::LogTime;
+use crate::shell;
 use crate::text::words;
 
 /// The state of a member, as its own agent sees it.
@@ -75,8 +76,12 @@ pub struct Trouble {
     pub detail: String,
     /// The cure as an imperative clause, such as "free space on /var".
     pub cure: String,
-    /// The command that cures it on the member's host, for a POSIX shell.
+    /// The command that cures it, for a POSIX shell. It stays on the member's host: a note only says
+    /// that there is one.
     pub command: Option<String>,
+    /// The line `command` of a note. Agents of earlier releases put any command there, so it is kept
+    /// only because the signature covers it, and is never shown.
+    pub(super) signed_command: Option<String>,
     /// Whether only a restart cures it.
     pub is_fatal: bool,
 }
@@ -85,13 +90,21 @@ impl Trouble {
     /// Returns a trouble that has no command and is not fatal; `None` if `cause` is no word.
     pub fn new(cause: &str, detail: impl Into<String>, cure: impl Into<String>) -> Option<Self> {
         let (cause, detail, cure) = (cause.parse().ok()?, detail.into(), cure.into());
-        Some(Self { cause, detail, cure, command: None, is_fatal: false })
+        Some(Self { cause, detail, cure, command: None, signed_command: None, is_fatal: false })
     }
 
     /// Adds the command that cures it.
     #[must_use]
     pub fn cured_by(self, command: impl Into<String>) -> Self {
         Self { command: Some(command.into()), ..self }
+    }
+
+    /// Returns the fixed command that runs the cure on the member's host, if that host has one.
+    pub fn cure_on_host(&self) -> Option<shell::Command> {
+        let is_plain = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
+        let fixed = shell::quorate("agent cure").argument(&self.cause);
+        let has_command = self.command.is_some() || self.signed_command == Some(fixed.to_string());
+        (has_command && self.cause.as_str().bytes().all(is_plain)).then_some(fixed)
     }
 }
 

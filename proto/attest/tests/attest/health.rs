@@ -41,8 +41,10 @@ fn with_lists(members: &str, lists: &[&[(&str, u32)]]) -> ClusterReport {
 #[test]
 fn the_frozen_health_is_read() {
     let health = DataNote::parse(FROZEN).unwrap().health.unwrap();
-    let sealed = Trouble::new("sealed", "it is sealed", "unseal it").unwrap();
-    assert_eq!(health.trouble, Some(sealed.cured_by("vault operator unseal")));
+    let trouble = health.trouble.as_ref().unwrap();
+    let said = [trouble.cause.as_str(), &trouble.detail, &trouble.cure];
+    assert_eq!(said, ["sealed", "it is sealed", "unseal it"]);
+    assert_eq!((&trouble.command, trouble.cure_on_host()), (&None, None), "its command is dropped");
     let seats = Vec::from_iter(health.peers.iter().map(|it| (it.votes, it.is_arbiter)));
     assert_eq!((health.condition, seats), (Alive, vec![(1, false), (0, false), (1, true)]));
     assert!(DataNote::parse(&FROZEN.replace("peer c", "peer b")).is_err(), "one name twice");
@@ -50,7 +52,7 @@ fn the_frozen_health_is_read() {
 
 proptest! {
     #[test]
-    fn any_health_reads_back_with_its_command_and_list_whole_or_absent(
+    fn any_health_reads_back_without_its_command_and_with_its_list_whole_or_absent(
         text in "(?s).{0,400}",
         command in "[ -~]{0,1000}|(?s:.{0,9})",
         peers in prop::collection::btree_map("[!-~]{1,200}", ("[ -~]{0,9}", any::<u32>()), 0..70),
@@ -64,9 +66,10 @@ proptest! {
         }
         let health = health.bounded();
         let note = DataNote { health: Some(health.clone()), ..DataNote::parse(FROZEN).unwrap() };
+        prop_assert!(note.text().contains("\ncommand quorate agent cure sealed\n"));
         prop_assert_eq!(DataNote::parse(&note.text()), Ok(note));
         prop_assert!(health.peers.len() == peers.len() || health.peers.is_empty() && peers.len() > 40);
-        prop_assert!(health.trouble.unwrap().command.is_none_or(|it| it == command.trim()));
+        prop_assert!(health.trouble.is_some_and(|it| it.command.is_none() && it.cure_on_host().is_some()));
     }
 }
 
@@ -75,7 +78,7 @@ fn equal_causes_are_named_once_with_their_cure() {
     let mut report = with_health("fi fi fi", Alive, "sealed");
     assert_eq!(
         report.verdict().summary,
-        "it has lost quorum: n1, n2 and n3 do not participate (sealed on each: it fails; repair it: run `repair` there)"
+        "it has lost quorum: n1, n2 and n3 do not participate (sealed on each: it fails; repair it: run `quorate agent cure sealed` there)"
     );
     report.members[2].health.as_mut().unwrap().trouble.as_mut().unwrap().command = None;
     assert!(report.verdict().summary.ends_with("(sealed on each, as on n1: it fails; repair it)"));

@@ -28,8 +28,8 @@ fn lacks_peers(trouble: &Trouble) -> bool {
 fn cure(member: &Member, trouble: &Trouble) -> PlannedStep {
     let reason = Reason::Cure { detail: trouble.detail.clone(), cure: trouble.cure.clone() };
     let member = member.id.clone();
-    let operation = match trouble.command.clone() {
-        Some(command) => Operation::Cure { member, command },
+    let operation = match trouble.cure_on_host() {
+        Some(_) => Operation::Cure { member, cause: trouble.cause.clone() },
         None => Operation::Repair(member),
     };
     let when = if lacks_peers(trouble) { When::AfterElection } else { When::Now };

@@ -79,8 +79,8 @@ impl Renderer {
         let fence =
             |command: Command| approved(command.option("--param", "gate=closed"), "primary lost");
         let command = match operation {
-            Operation::Cure { command, .. } => {
-                return ["sh", "-c", command].map(str::to_owned).into();
+            Operation::Cure { cause, .. } => {
+                quorate("agent cure").argument(cause).option("--config", AGENT_CONFIG)
             }
             Operation::Remove { member, operators } => self.remove(member, operators),
             Operation::Withdraw { proposal, operator } => {
@@ -164,11 +164,8 @@ impl Renderer {
         command.arguments().into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns the same as one line for a POSIX shell. A cure is such a line already.
+    /// Returns the same as one line for a POSIX shell.
     pub fn command(&self, operation: &Operation) -> String {
-        if let Operation::Cure { command, .. } = operation {
-            return command.clone();
-        }
         shell::command(self.arguments(operation))
     }
 

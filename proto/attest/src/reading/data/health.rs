@@ -13,17 +13,15 @@ const ARBITER: &str = "arbiter";
 impl Trouble {
     /// The most bytes of the detail, and of the cure.
     pub const CLAUSE_BYTES_MAX: usize = 300;
-    /// The most bytes of the command.
-    pub const COMMAND_BYTES_MAX: usize = 900;
+    /// The most bytes of the line `command`.
+    const COMMAND_BYTES_MAX: usize = 900;
 
     fn bounded(mut self) -> Self {
-        // A command that is cut or escaped would do something else.
-        let is_altered = |it: &mut String| printable(it, Self::COMMAND_BYTES_MAX) != *it;
-        self.command = self.command.map(|it| it.trim().to_owned()).filter(|it| !it.is_empty());
-        if self.command.take_if(is_altered).is_some() {
-            let max = Self::COMMAND_BYTES_MAX;
-            self.cure += &format!(" (its command is not one ASCII line of up to {max} bytes)");
+        if self.command.is_some() {
+            self.signed_command = self.cure_on_host().map(String::from);
+            self.command = None;
         }
+        self.signed_command.take_if(|it| it.len() > Self::COMMAND_BYTES_MAX);
         self.detail = printable(&self.detail, Self::CLAUSE_BYTES_MAX);
         self.cure = printable(&self.cure, Self::CLAUSE_BYTES_MAX);
         self
@@ -36,7 +34,8 @@ impl Trouble {
             is_fatal,
             detail: reader.value("detail")?,
             cure: reader.value("cure")?,
-            command: reader.optional_with("command", |line| Some(line.to_owned()))?,
+            command: None,
+            signed_command: reader.optional_with("command", |line| Some(line.to_owned()))?,
         }))
     }
 }
@@ -111,12 +110,12 @@ impl Health {
 
     pub(super) fn write(&self, writer: &mut TextWriter) {
         writer.line("condition", format!("{} {}", self.condition, self.since));
-        if let Some(Trouble { cause, detail, cure, command, is_fatal }) = &self.trouble {
+        if let Some(Trouble { cause, detail, cure, signed_command, is_fatal, .. }) = &self.trouble {
             writer
                 .line("cause", format!("{cause} {is_fatal}"))
                 .line("detail", detail)
                 .line("cure", cure)
-                .lines("command", command);
+                .lines("command", signed_command);
         }
         writer.lines("peer", self.peers.iter().map(Peer::line));
         writer.lines("state", self.states.iter().map(StateDigest::line));

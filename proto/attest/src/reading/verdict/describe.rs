@@ -8,8 +8,6 @@ use crate::reading::roster::Roster;
 
 /// The most names in one list of a summary.
 const NAMES_MAX: usize = 8;
-/// The longest command in a summary. `status` prints longer ones among its steps.
-const COMMAND_BYTES_MAX: usize = 200;
 const BY_HAND: [&str; 2] = ["was stopped by hand", "were stopped by hand"];
 
 /// Lists names as `n1, n2 and n3`.
@@ -65,16 +63,16 @@ pub(super) fn arbiters(roster: &Roster) -> Option<String> {
 /// first stand for all, so that a page has room for every cause.
 fn cause_and_cure(group: &[&MemberReport]) -> Option<String> {
     let first = group.first()?;
-    let Trouble { cause, detail, cure, command, .. } = first.trouble()?;
+    let trouble @ Trouble { cause, detail, cure, .. } = first.trouble()?;
     let subject = match group {
         [_] => String::new(),
         _ if group.iter().all(|one| one.trouble() == first.trouble()) => " on each".to_owned(),
         _ => format!(" on each, as on {}", first.name),
     };
-    let command = command.as_ref().filter(|it| it.len() <= COMMAND_BYTES_MAX && !it.contains('`'));
-    // One member's command may be wrong on another's host.
+    let command = trouble.cure_on_host();
+    // Each host has its own files, and only some may have a command.
     let is_shared =
-        group.iter().all(|one| one.trouble().and_then(|it| it.command.as_ref()) == command);
+        group.iter().all(|one| one.trouble().and_then(Trouble::cure_on_host) == command);
     let run = command
         .filter(|_| is_shared)
         .map(|command| format!(": run `{command}` there"))
