@@ -21,7 +21,7 @@ Examples:
   quorate board
   quorate board --listen 127.0.0.1:8080 --charter prod/charter.leaf
 
-The board is read-only and needs no quorum. It runs until Ctrl-C. Every user of this host can read it.")]
+The board is read-only and needs no quorum. It runs until Ctrl-C. Only you and root can read it.")]
 pub(crate) struct BoardArgs {
     /// The loopback address to serve on; port 0 picks a free one
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:7780", value_parser = loopback)]
@@ -32,6 +32,9 @@ pub(crate) struct BoardArgs {
     /// Also answer for this host name, such as that of your own reverse proxy
     #[arg(long = "allow-host", value_name = "NAME", value_parser = host_name)]
     hosts: Vec<String>,
+    /// Also serve this user of this host, such as that of your own reverse proxy
+    #[arg(long = "allow-uid", value_name = "UID")]
+    users: Vec<u32>,
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, String> {
@@ -39,7 +42,7 @@ fn loopback(text: &str) -> Result<SocketAddr, String> {
     if address.ip().is_loopback() {
         return Ok(address);
     }
-    Err("the board has no login, so it listens on loopback only; reach it from elsewhere through \
+    Err("the board knows only the users of this host, so it listens on loopback only; reach it from elsewhere through \
          `ssh -L` or a reverse proxy"
         .to_owned())
 }
@@ -77,6 +80,7 @@ pub(crate) async fn run(args: BoardArgs, env: &Env) -> CommandResult {
         options.pin = Some(read_charter(&path)?);
     }
     (options.contexts, options.hosts) = (session.context.contexts, args.hosts);
+    options.users = args.users;
     let failed = |error: std::io::Error| {
         let message = format!("cannot serve the board on {}: {error}", args.listen);
         Failure::local(LocalReason::ServerFailed, message)

@@ -19,6 +19,7 @@ mod help;
 mod incident;
 mod log;
 mod overview;
+mod peer;
 mod proposal;
 mod source;
 mod timeline;
@@ -26,7 +27,7 @@ mod verdict;
 mod verifier;
 mod widgets;
 
-use std::{io, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use axum::{Router, middleware, routing::get};
 use quorate_attest::charter::Charter;
@@ -46,6 +47,8 @@ pub struct Options {
     pub contexts: Vec<String>,
     /// Host names to accept besides `localhost` and loopback addresses.
     pub hosts: Vec<String>,
+    /// The ids of the users to serve besides the caller and root.
+    pub users: Vec<u32>,
 }
 
 /// The state shared by the pages. Cheap to clone.
@@ -61,10 +64,12 @@ struct Board {
 /// # Errors
 /// The listener failed. Otherwise the function does not return.
 pub async fn serve(listener: TcpListener, client: Client, options: Options) -> io::Result<()> {
-    let hosts = options.hosts.clone();
+    let (hosts, users) = (options.hosts.clone(), options.users.clone());
     let verifier = options.pin.clone().map(|pin| Arc::new(Verifier::new(pin, client.clone())));
     let router = router(Board { source: Arc::new(client), options: Arc::new(options), verifier });
-    axum::serve(listener, local_hosts_only(router, hosts)).await
+    let router =
+        peer::own_user_only(local_hosts_only(router, hosts), listener.local_addr()?, &users);
+    axum::serve(listener, router.into_make_service_with_connect_info::<SocketAddr>()).await
 }
 
 /// Returns the routes of a coordinator's own board.
