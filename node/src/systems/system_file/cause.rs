@@ -12,7 +12,7 @@ use super::script::Script;
 use crate::host::join::join_all;
 
 /// The keys of one table.
-pub(super) const KEYS: &str = "when detail cure command fatal";
+pub(super) const KEYS: &str = "when detail cure command fatal stopped";
 const NAME_BYTES_MAX: usize = 40;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub(super) struct Cause {
     /// The command that `quorate agent cure` runs.
     pub(super) command: Option<Script>,
     is_fatal: bool,
+    /// Whether it explains a failed start, and not a running member.
+    is_of_start: bool,
 }
 
 /// Reads the causes in the order of the file. `are_printed` tells whether a reading can name them.
@@ -60,7 +62,8 @@ impl Cause {
     fn parse(name: &str, table: &Section<'_>, is_printed: bool) -> Parsed<Self> {
         check_name(name, table)?;
         let when = table.script("when", OF_MEMBER)?;
-        if !is_printed {
+        let is_of_start = table.flag("stopped")?.unwrap_or(false);
+        if !is_printed || is_of_start {
             table.need("when", when.as_ref(), "add a command that exits with 0 for this cause")?;
         }
         Ok(Self {
@@ -70,6 +73,7 @@ impl Cause {
             cure: clause(table, "cure", "say what a person should do, such as \"unseal it\"")?,
             command: table.script("command", OF_MEMBER)?,
             is_fatal: table.flag("fatal")?.unwrap_or(false),
+            is_of_start,
         })
     }
 
@@ -83,7 +87,8 @@ impl Cause {
             remark => format!("{} ({})", fill(&self.detail), terminal::escape(remark)),
         };
         let mut trouble = Trouble::new(&self.name, detail, fill(&self.cure))?;
-        trouble.is_fatal = self.is_fatal;
+        // After the cure of a failed start, the member still needs its start.
+        trouble.is_fatal = self.is_fatal || self.is_of_start;
         trouble.command = self.command.as_ref().map(|script| script.standalone(values));
         Some(trouble)
     }
@@ -103,9 +108,16 @@ pub(super) fn printed_in(printed: &str, causes: &[Cause], values: &Values) -> Op
 }
 
 impl Installation {
-    /// Returns the trouble of the first cause whose `when` succeeds.
-    pub(super) async fn find_cause(&self, values: &Values, deadline: Duration) -> Option<Trouble> {
-        let causes = &self.file.causes;
+    /// Returns the trouble of the first cause whose `when` succeeds, among those of a failed start or
+    /// those of a running member.
+    pub(super) async fn find_cause(
+        &self,
+        is_of_start: bool,
+        values: &Values,
+        deadline: Duration,
+    ) -> Option<Trouble> {
+        let causes =
+            Vec::from_iter(self.file.causes.iter().filter(|it| it.is_of_start == is_of_start));
         let checks = Vec::from_iter(causes.iter().map(|cause| async move {
             let Some(when) = &cause.when else { return false };
             self.ask(when, values, deadline).await.is_ok_and(|output| output.status.success())

@@ -124,7 +124,11 @@ impl MemberReader for FileAdapter {
         if printed.is_some() {
             return printed;
         }
-        self.here.find_cause(&self.values(), deadline).await
+        self.here.find_cause(false, &self.values(), deadline).await
+    }
+
+    async fn explain_failed_start(&self, deadline: Duration) -> Option<Trouble> {
+        self.here.find_cause(true, &self.values(), deadline).await
     }
 
     fn stop_code(&self) -> Option<u8> {

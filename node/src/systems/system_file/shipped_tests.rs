@@ -294,3 +294,83 @@ fn zookeepers_digests_show_that_the_last_log_of_an_epoch_is_missing() {
         assert_eq!(output.status.success(), has_gap, "{zxid:x}: {output:?}");
     }
 }
+
+#[test]
+fn zookeepers_digest_is_found_in_the_snapshots_of_3_8_and_3_9() {
+    const SEAL: &[u8] = b"checksum\0\0\0\x01/";
+    let file = SystemFile::load("zookeeper").unwrap();
+    let limit = file.limits.iter().find(|it| it.when.text().contains("digest | grep")).unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let folder = data.path().join("version-2");
+    std::fs::create_dir(&folder).unwrap();
+    let (zxid, version) = (0x1_0000_0005_u64.to_be_bytes(), 2_u32.to_be_bytes());
+    // The next epoch opens a session, and repeats the digest 8.
+    let (length, first) = (48_u32.to_be_bytes(), 0x2_0000_0001_u64.to_be_bytes());
+    let (kind, repeated) = ((-10_i32).to_be_bytes(), 8_u64.to_be_bytes());
+    let log: [&[u8]; 10] =
+        [&[0; 24], &length, &[0; 12], &first, &[0; 8], &kind, &[0; 4], &version, &repeated, b"B"];
+    std::fs::write(folder.join("log.200000001"), log.concat()).unwrap();
+    for added in [Vec::new(), [&zxid, SEAL].concat()] {
+        for (digest, has_gap) in [(7_u64, true), (8, false)] {
+            let snapshot = [SEAL, &zxid, &version, &digest.to_be_bytes(), SEAL, &added].concat();
+            std::fs::write(folder.join("snapshot.100000005"), snapshot).unwrap();
+            let output = run(&limit.when, "sed() { :; }", Values::new("dc1", "n1"), data.path());
+            assert_eq!(output.status.success(), has_gap, "{added:?}: {output:?}");
+        }
+    }
+}
+
+/// The messages are those of MariaDB 10.11 with `lc_messages = de_DE`.
+#[test]
+fn galeras_refusals_are_recognised_in_any_language() {
+    let file = SystemFile::load("galera").unwrap();
+    let Source::Lines(reading) = &file.read.running else { panic!("it has one command") };
+    let probe = file.scripts().into_iter().find(|it| it.setting == "probe").unwrap();
+    for (error, answers, cause) in [
+        ("1045 (28000): Benutzer hat keine Zugriffsberechtigung", true, "cause=login-refused\n"),
+        ("1040 (HY000): Zu viele Verbindungen", true, "cause=too-many-connections\n"),
+        ("1130 (HY000): Host hat keine Berechtigung", true, ""),
+        ("2002 (HY000): Cannot connect to server on 10.0.0.2 (115)", false, ""),
+    ] {
+        let stub =
+            format!("mariadb() {{ echo 'ERROR {error}'; false; }}; timeout() {{ mariadb; }}");
+        let run = |script| run(script, &stub, Values::new("shop", "n1"), Path::new("/data"));
+        assert_eq!(run(probe).status.success(), answers, "{error}");
+        assert_eq!(run(reading).stdout, cause.as_bytes(), "{error}");
+    }
+}
+
+#[test]
+fn the_mongodb_shell_gets_its_password_on_standard_input() {
+    let file = SystemFile::load("mongodb").unwrap();
+    let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
+    for option in ["-p s,3/&", "-ps,3/&", "--password s,3/&", "--password=s,3/&"] {
+        // These hide the host's own login and shell.
+        let stub = format!(
+            "test() {{ :; }}; command() {{ false; }}; cat() {{ printf '%s\\n' --tls '-u q {option}'; }}; \
+             mongo() {{ read -r typed; echo \"$typed: $# $1 $2 $3 $4\"; }}"
+        );
+        let output = run(script, &stub, Values::new("rs0", "n1"), Path::new("/data"));
+        assert_eq!(output.stdout, b"s,3/&: 7 --quiet --tls -u q\n", "{option}");
+    }
+}
+
+#[test]
+fn a_consul_server_that_was_down_for_over_a_week_is_explained_and_can_start_alone() {
+    const NO_SETTINGS: &str = "tail() { :; }";
+    let file = SystemFile::load("consul").unwrap();
+    let cause = file.causes.iter().find(|it| it.name == "down-too-long").unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let run = |script| run(script, NO_SETTINGS, Values::new("dc1", "n1"), data.path()).status;
+    let (metadata, when) = (data.path().join("server_metadata.json"), cause.when.as_ref().unwrap());
+    assert!(!run(when).success(), "an older Consul writes no such file");
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    for (hours, applies) in [(167, false), (169, true)] {
+        let text = format!("{{\"last_seen_unix\":{}}}", now - hours * 3600);
+        std::fs::write(&metadata, text).unwrap();
+        assert_eq!(run(when).success(), applies, "{hours}");
+    }
+    std::fs::create_dir(data.path().join("raft")).unwrap();
+    let before = file.scripts().into_iter().find(|it| it.setting == "[alone] before").unwrap();
+    assert!(run(before).success() && !metadata.exists());
+}
