@@ -47,7 +47,7 @@ Examples:
   quorate join grant dana.request
   quorate join grant requests/*.request --deployment prod --note signed.note --key ana.pem
 
-Each grant is written beside its request, as NAME.grant. It holds no secret.")]
+Each grant is written beside its request, as NAME.grant. It holds no key.")]
     Grant(approve::GrantArgs),
     /// On the new host: show a grant's settings, and complete the folders with empty stores
     #[command(after_help = "\

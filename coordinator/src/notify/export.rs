@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use quorate_platform::file;
 use quorate_proto::inspection::causes;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings};
 use crate::runtime::config::Config;
@@ -70,6 +70,23 @@ impl SinksCopy {
 impl Settings {
     /// Reads the configuration file and its secrets again, and returns them as a [`SinksCopy`] in JSON.
     pub fn export(&self) -> Result<Vec<u8>, String> {
+        serde_json::to_vec(&self.copy()?).map_err(|error| error.to_string())
+    }
+
+    /// Like [`Self::export`], with only the commands of the sinks, which operators pin for a new host.
+    pub(crate) fn export_commands(&self) -> Result<Vec<u8>, String> {
+        let SinksCopy { format, tables, .. } = self.copy()?;
+        let sinks = tables.get("notify").and_then(|notify| notify["sinks"].as_object());
+        let command = |(name, sink): (&String, &Value)| {
+            Some((name.clone(), json!({ "command": sink.get("command")? })))
+        };
+        let sinks = Map::from_iter(sinks.into_iter().flatten().filter_map(command));
+        let tables = Map::from_iter([("notify".to_owned(), json!({ "sinks": sinks }))]);
+        let copy = SinksCopy { format, tables, files: BTreeMap::new() };
+        serde_json::to_vec(&copy).map_err(|error| error.to_string())
+    }
+
+    fn copy(&self) -> Result<SinksCopy, String> {
         let mut copy = SinksCopy {
             format: SinksCopy::FORMAT.to_owned(),
             tables: Map::new(),
@@ -90,6 +107,6 @@ impl Settings {
                 }
             }
         }
-        serde_json::to_vec(&copy).map_err(|error| error.to_string())
+        Ok(copy)
     }
 }

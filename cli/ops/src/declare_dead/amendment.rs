@@ -5,6 +5,7 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::operator_statement::Scope;
 
 use crate::amendment;
+use crate::join::pinned::{daemon_key, pinned_key};
 
 /// Returns whether `new` follows `old` with only other coordinators, and new hosts for `members` of
 /// `cluster`. The lines about every other member and coordinator must stay as they are.
@@ -25,6 +26,10 @@ pub(crate) fn changes_only_hosts(
         dead.any(|line| line.domain.as_ref().is_some_and(|owner| owner.as_str() == party))
     };
     let may_change = |line: &RuleLine, comes: bool| {
+        if let Some(id) = pinned_key(line) {
+            let is_listed = [old, new].map(|charter| daemon_key(charter, id).is_some());
+            return if comes { is_listed == [false, true] } else { !is_listed[1] };
+        }
         let is_own = matches!(&line.scope, Scope::Cluster(of) if of == cluster);
         let names_dead = |member: &str| is_own && is_dead(member);
         let is_unlisted =

@@ -171,14 +171,14 @@ impl<'a> Folder<'a> {
         }
         self.certify(grant, charter, authority)?;
         self.part.member_certificate.as_ref().map_or(Ok(()), |it| it.install(&self.path))?;
-        write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key))?;
-        write(&self.path.join("charter.leaf"), &grant.charter)?;
+        write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key), Replace::DURABLE)?;
+        write(&self.path.join("charter.leaf"), &grant.charter, Replace::DURABLE)?;
         if charter.agent(self.key.name()).is_some_and(|line| charter.is_watched(&line.cluster)) {
-            write(&self.path.join(HostMode::Watching.as_str()), "")?;
+            write(&self.path.join(HostMode::Watching.as_str()), "", Replace::DURABLE)?;
         }
         for (name, text) in &self.part.files {
             let path = if name == self.main { unfinished.clone() } else { self.path.join(name) };
-            write(&path, text)?;
+            write(&path, text, Replace::PRIVATE)?;
         }
         match role {
             Role::Coordinator if is_unused => create_store(&unfinished)?,
@@ -260,8 +260,8 @@ fn has_files(directory: &Path) -> bool {
     entries.any(|entry| entry.file_name() != "lost+found")
 }
 
-fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let options = Replace::DURABLE.failpoints(Failpoint::FileToRename, Failpoint::FileRenamed);
+fn write(path: &Path, text: &str, options: Replace) -> Result<(), Failure> {
+    let options = options.failpoints(Failpoint::FileToRename, Failpoint::FileRenamed);
     fs::create_dir_all(file::parent(path))
         .and_then(|()| file::replace(path, text.as_bytes(), options))
         .map_err(|error| Failure::file(path, error))

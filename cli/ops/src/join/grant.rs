@@ -1,4 +1,4 @@
-//! The grant: the signed charter, certificates and configuration for one request. It holds no secret.
+//! The grant: the signed charter, certificates and configuration for one request. It holds no key.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -185,7 +185,7 @@ impl Grant {
             Some(approval) => json(&Envelope::new(approval.clone(), self.clone())),
             None => json(self),
         };
-        file::replace(path, text.as_bytes(), Replace::DURABLE)
+        file::replace(path, text.as_bytes(), Replace::PRIVATE)
             .map_err(|error| Failure::file(path, error))
     }
 
@@ -206,23 +206,34 @@ impl Grant {
         self.roles.iter().map(name).collect()
     }
 
-    /// Returns the path and the settings of each file. Adapters take commands from many keys, so only
-    /// comments and the playbooks of `charter`, which hold no command, are left out.
+    /// Returns the path and the settings of each file.
     pub(super) fn settings(&self, charter: &Charter) -> Vec<(String, String)> {
         let mut shown = Vec::new();
         for part in &self.roles {
             for (name, text) in &part.files {
-                let is_pinned = |playbook: Playbook| playbook.check_pinned(charter).is_ok();
-                if name.starts_with("playbooks/") && Playbook::parse(text).is_ok_and(is_pinned) {
-                    continue;
-                }
-                let table = text.parse::<toml::Table>().ok().filter(|_| name.ends_with(".toml"));
-                let text = table.map_or_else(|| text.clone(), |table| table.to_string());
-                shown.push((format!("{}/{name}", part.role), text));
+                let path = format!("{}/{name}", part.role);
+                shown.extend(displayed(name, text, charter).map(|text| (path, text)));
             }
         }
         shown
     }
+}
+
+impl Part {
+    pub(super) fn is_coordinator(&self) -> bool {
+        self.role == Role::Coordinator.as_str()
+    }
+}
+
+/// Returns a file's settings for a review. Adapters take commands from many keys, so only comments and
+/// the playbooks of `charter`, which hold no command, are left out.
+pub(super) fn displayed(name: &str, text: &str, charter: &Charter) -> Option<String> {
+    let is_pinned = |playbook: Playbook| playbook.check_pinned(charter).is_ok();
+    if name.starts_with("playbooks/") && Playbook::parse(text).is_ok_and(is_pinned) {
+        return None;
+    }
+    let table = text.parse::<toml::Table>().ok().filter(|_| name.ends_with(".toml"));
+    Some(table.map_or_else(|| text.to_owned(), |table| table.to_string()))
 }
 
 fn json(value: &impl Serialize) -> String {

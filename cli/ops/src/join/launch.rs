@@ -1,7 +1,7 @@
 //! Starts the daemons of a host that has joined: as systemd's services, or in the background.
 
 use std::fs::{self, File};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -86,7 +86,7 @@ pub(crate) async fn in_background(roles: &[Joined]) -> Result<(), Failure> {
     {
         let (role, log) = (identity.role(), file::parent(config).with_extension("log"));
         let spawn = || {
-            let output = File::options().create(true).append(true).open(&log)?;
+            let output = File::options().create(true).append(true).mode(0o600).open(&log)?;
             let child = Command::new(env::current_exe()?)
                 .args([role.as_str(), "run", "--config"])
                 .arg(std::path::absolute(config)?)

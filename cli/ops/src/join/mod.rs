@@ -2,13 +2,13 @@
 //!
 //! 1. [`request`] generates the keys on the newcomer's host and writes a public [`Request`].
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
-//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public,
-//!    and an operator signs it.
+//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. An
+//!    operator signs it.
 //! 4. [`Offer::accept`] completes the newcomer's folders, with empty stores. With parties, the
 //!    host's owner first agrees to its settings (`offer`).
 //!
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
-//! operator has signed (`signed_grant`).
+//! operator has signed (`signed_grant`), and whose commands the charter pins (`pinned`).
 
 mod accept;
 mod cluster;
@@ -23,6 +23,7 @@ pub mod materials;
 mod offer;
 mod own_settings;
 mod party_folder;
+pub(crate) mod pinned;
 mod remote;
 mod request;
 pub(crate) mod signed_grant;

@@ -1,7 +1,7 @@
 //! A grant with an operator's signature, which a new host can take from anybody.
 //!
 //! The host's command pins the deployment's operators. Enough of them must have signed the charter
-//! that lists the host's keys, and one of them the grant, which holds the commands that the host runs.
+//! that lists the host's keys, and one of them the grant. That charter also pins the grant's commands.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
@@ -83,6 +83,11 @@ pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<V
     let envelope = Envelope::new(approve(&grant, request, signer)?, grant);
     // Strings, lists and maps with string keys always serialise.
     Ok(serde_json::to_vec(&envelope).unwrap_or_default())
+}
+
+/// Returns whether `bytes` are a signed grant whose charter pins its files. No signature is verified.
+pub(crate) fn is_pinned(bytes: &[u8]) -> bool {
+    Envelope::open(bytes).is_ok_and(|grant| grant.is_pinned())
 }
 
 /// Returns the operator who has signed `grant`, if enough operators have signed its `charter`.

@@ -42,7 +42,7 @@ pub(crate) async fn fetch(
     ))
 }
 
-pub(super) fn parse(bytes: &[u8]) -> Result<SinksCopy, String> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<SinksCopy, String> {
     let is_valid = |copy: &SinksCopy| {
         copy.format == SinksCopy::FORMAT
             && copy
@@ -60,12 +60,10 @@ pub(super) fn parse(bytes: &[u8]) -> Result<SinksCopy, String> {
 /// Returns the command of each sink that runs a program.
 pub(crate) fn commands(copy: &SinksCopy) -> Vec<String> {
     let sinks = copy.tables.get("notify").and_then(|notify| notify["sinks"].as_object());
-    sinks
-        .into_iter()
-        .flatten()
-        .filter_map(|(_, sink)| sink.get("command"))
-        .map(Value::to_string)
-        .collect()
+    let commands = sinks.into_iter().flatten().filter_map(|(_, sink)| sink.get("command"));
+    let mut commands = Vec::from_iter(commands.map(Value::to_string));
+    commands.sort();
+    commands
 }
 
 /// Writes the secrets, and then appends the tables to `config`.
@@ -79,7 +77,7 @@ pub(crate) fn write(config: &Path, copy: &SinksCopy) -> Result<(), Failure> {
     tables.entry("notify").or_insert_with(|| serde_json::json!({}));
     let tables = toml::to_string(&tables).map_err(|why| Failure::file(config, why))?;
     let text = format!("{}\n{tables}", files::read_edited(config)?);
-    file::replace(config, text.as_bytes(), Replace::DURABLE)
+    file::replace(config, text.as_bytes(), Replace::PRIVATE)
         .map_err(|why| Failure::file(config, why))
 }
 

@@ -115,6 +115,12 @@ fn with_new_hosts(script: &str) {
     );
 }
 
+#[test]
+#[ignore = "three minutes; needs etcd, etcdctl and jq"]
+fn a_new_host_takes_no_command_that_only_one_operator_or_coordinator_has_chosen() {
+    with_new_hosts("pinned");
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");

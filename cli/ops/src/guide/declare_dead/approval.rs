@@ -282,6 +282,7 @@ impl Guide<'_> {
             None => return self.await_issuer("requested").await.map(Some),
         };
         self.memory.growth.is_online = true;
+        Box::pin(self.fetch_settings(old)).await;
         if self.sign_amendment(&mut signed, old, &requests)? {
             self.session.client.post_letter(mailbox, &topic, signed.to_bytes()).await?;
         }
@@ -341,15 +342,24 @@ impl Guide<'_> {
         for line in lines {
             let topic = grant_topic(&line.ticket);
             let posted = self.session.client.read_letters(mailbox, &topic).await?;
-            // Each run issues anew, so that a corrected description reaches a host that has declined.
+            // Each run issues anew, because the earlier grant may lack its certificates.
             if self.missing_materials().is_empty() && !self.memory.growth.granted.contains(&topic) {
                 let Some(grant) = Box::pin(self.issue(&line.request, posted.is_empty())).await?
                 else {
                     continue;
                 };
-                let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
-                let body = signed_grant::sign(grant, &line.request, &signer)?;
-                self.session.client.post_letter(mailbox, &topic, body).await?;
+                // A later amendment or another copy of the description changes the files too.
+                if grant.is_pinned() || !posted.iter().any(|it| signed_grant::is_pinned(&it.body)) {
+                    let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
+                    let body = signed_grant::sign(grant, &line.request, &signer)?;
+                    self.session.client.post_letter(mailbox, &topic, body).await?;
+                } else {
+                    self.reporter.note(format!(
+                        "{} keeps the settings that the operators have signed; to change them, \
+                         make a new request there",
+                        line.member()
+                    ));
+                }
                 self.memory.growth.granted.insert(topic);
                 self.memory.drafter = None;
             } else if let Some(first) = posted.first() {

@@ -20,6 +20,7 @@ use super::attested::Attested;
 use super::decisions::one_vote;
 use super::new_host::{grant_file, request_file};
 use super::reporter::Turn;
+use super::settings::SETTINGS;
 use super::{Guide, Outlook, here, names, unsigned};
 use crate::declare_dead::{Quorum, changes_only_hosts};
 use crate::failure::exit::Exit;
@@ -30,6 +31,7 @@ use crate::guide::console::Aside;
 use crate::guide::intent::Intent;
 use crate::guide::propose::proposer;
 use crate::guide::report::{Next, Place, Placeholders};
+use crate::join::pinned::Pinned;
 use crate::join::{self, Draft, Grant, NamedHost, Query, Request, Standing};
 use crate::proposal::preflight::DryRun;
 use crate::proposal::{executors, open_draft};
@@ -65,6 +67,8 @@ pub(super) struct Progress {
     pub(super) is_online: bool,
     /// Whether nothing is left to do for the hosts of `--approve` but their rejoins.
     pub(super) has_approved: bool,
+    /// The texts that amendments may pin.
+    pub(super) settings: Vec<Pinned>,
     /// The topics of the grants that this run has posted.
     pub(super) granted: BTreeSet<String>,
     /// Whether this run waits, and has proposed a rejoin without a veto window.
@@ -242,6 +246,7 @@ impl Guide<'_> {
             None if requests.is_empty() => return Ok(None),
             None => Box::pin(self.draft_amendment(&standing, &requests, absent)).await?,
         };
+        Box::pin(self.fetch_settings(old)).await;
         let has_signed = self.sign_amendment(&mut signed, old, &requests)?;
         if join::check_successor(old, &signed).is_ok() {
             if !has_signed {
@@ -253,12 +258,15 @@ impl Guide<'_> {
             return Ok(Some(Turn::Again));
         }
         if has_signed {
+            self.write_settings()?;
             let path = here().join(AMENDMENT);
             let written = file::replace(&path, &signed.to_bytes(), Replace::DURABLE);
             written.map_err(|why| Failure::file(&path, why))?;
         }
-        let next =
-            self.ask_for_signatures(&signed, old).into_iter().map(|it| it.with_files([AMENDMENT]));
+        let next = self
+            .ask_for_signatures(&signed, old)
+            .into_iter()
+            .map(|it| it.with_files([AMENDMENT, SETTINGS]));
         let summary = format!("{AMENDMENT} adds the new hosts, and needs another signature.");
         self.reporter.hand_over(("sign-charter", summary), next.collect(), Exit::Ok).await.map(Some)
     }
@@ -280,7 +288,7 @@ impl Guide<'_> {
     }
 
     pub(super) async fn draft_amendment(
-        &self,
+        &mut self,
         standing: &Standing,
         named: &[(&str, Request)],
         absent: &[&String],
@@ -307,8 +315,10 @@ impl Guide<'_> {
         }
         let signed = Signed::new(draft.charter, Vec::new());
         // A trial: a failure after the amendment would leave coordinators that cannot start.
-        self.commands.issue_grants(&signed, &requests, standing, self.session)?;
-        Ok(signed)
+        let issued = self.commands.issue_grants(&signed, &requests, standing, self.session)?;
+        let grants = Vec::from_iter(issued.into_iter().map(|(grant, _)| grant));
+        let pinned = Box::pin(self.pin_settings(&standing.charter, &signed.statement, &grants));
+        Ok(Signed::new(pinned.await?, Vec::new()))
     }
 
     /// Shows the requests and the changes from `old` to `new`, and asks.
@@ -318,6 +328,7 @@ impl Guide<'_> {
         old: &Charter,
         requests: &[(&str, Request)],
     ) -> Result<(), Failure> {
+        self.show_settings(old, new)?;
         let console = self.console;
         for (member, request) in requests {
             let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
@@ -331,8 +342,11 @@ impl Guide<'_> {
             "that each new host has printed the fingerprint of its request, as shown above"
         };
         let act = format!("adding the new hosts in epoch {}", new.epoch);
-        let impact =
-            vec!["ends        all open proposals".to_owned(), format!("check       {check}")];
+        let impact = vec![
+            "ends        all open proposals".to_owned(),
+            "allows      the commands above on the new hosts".to_owned(),
+            format!("check       {check}"),
+        ];
         let mut question = Question::new(Danger::Irreversible, &self.cluster, act, impact);
         let (mut confirm, is_online) =
             (self.attest(&Attested::NONE)?, self.memory.growth.is_online);

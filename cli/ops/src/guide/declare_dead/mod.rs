@@ -14,6 +14,7 @@ mod online_host;
 mod remote;
 mod reporter;
 mod screen;
+mod settings;
 mod survivor;
 
 use std::collections::{BTreeMap, BTreeSet};

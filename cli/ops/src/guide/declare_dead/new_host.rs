@@ -73,6 +73,14 @@ pub(super) async fn run(
         }
     };
     let had_joined = directory.join(AGENT_FILE).exists();
+    if !had_joined && !grant.is_pinned() {
+        let accept = shell::quorate("join accept").argument(directory.display());
+        let accept = accept.argument(path.display());
+        let message = "the operators have not signed this grant's commands in the charter";
+        return Err(Failure::local(LocalReason::NotConfirmed, message).help(format!(
+            "read them with `{accept} --dry-run`, accept them without that flag, and repeat this command"
+        )));
+    }
     let accepted = join::accept(&directory, &grant)?;
     let mut summary = vec![format!(
         "This host has joined by the grant {}.\nA grant holds the commands that the daemons run, so \

@@ -12,10 +12,11 @@ use quorate_proto::names::last;
 
 use super::attested::Attested;
 use super::reporter::{Reporter, Turn};
+use super::settings::explain_file;
 use super::{GrowthOptions, Options, new_host};
 use crate::deployment::HostPort;
-use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
+use crate::failure::{Failure, LocalReason};
 use crate::files;
 use crate::guide::confirm::{Danger, Question};
 use crate::guide::console::Console;
@@ -62,7 +63,7 @@ impl NewHost<'_> {
             return Ok(Exit::Ok);
         }
         for joined in accepted.roles.iter().filter(|it| it.identity.role() == Role::Coordinator) {
-            Box::pin(self.copy_sinks(&joined.config, &ticket)).await?;
+            Box::pin(self.copy_sinks(&joined.config, &ticket, &grant)).await?;
         }
         accepted.warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
         if let Some(installer) = installer {
@@ -144,7 +145,7 @@ impl NewHost<'_> {
                     Ok(Some(bytes)) => {
                         let verified = verify(&bytes)?;
                         self.review(&verified)?;
-                        file::replace(&agreed, &bytes, Replace::DURABLE)
+                        file::replace(&agreed, &bytes, Replace::PRIVATE)
                             .map_err(|why| Failure::file(&agreed, why))?;
                         return Ok(Some(verified.grant));
                     }
@@ -184,42 +185,52 @@ impl NewHost<'_> {
 
     fn review(&self, verified: &Verified) -> Result<(), Failure> {
         for (path, text) in verified.settings() {
-            self.console.explain(&format!("{path}:"));
-            text.lines()
-                .filter(|it| !it.is_empty())
-                .for_each(|it| self.console.explain(&format!("    {it}")));
+            explain_file(self.console, &path, &text);
         }
         let signer = last(verified.signer.as_str());
         self.console.explain(&format!(
             "The operators have approved this host, and {signer} has signed its configuration."
         ));
-        self.ask("Run this host with the settings and commands above")
+        let act = "Run this host with the settings and commands above";
+        let other = "have the operators approve a new request, which --into NEW_DIR makes";
+        self.ask(act, verified.grant.is_pinned(), other)
     }
 
-    async fn copy_sinks(&self, config: &Path, ticket: &[u8]) -> Result<(), Failure> {
+    async fn copy_sinks(&self, config: &Path, ticket: &[u8], grant: &Grant) -> Result<(), Failure> {
         if !sinks::are_set(config)? {
             let copy = sinks::fetch(config, &self.args.growth.from, ticket).await?;
             let commands = sinks::commands(&copy);
             if !commands.is_empty() {
-                self.ask(&format!(
+                let act = format!(
                     "Page like the other coordinators, by running {}",
                     commands.join(" and ")
-                ))
-                .map_err(|failure| {
-                    failure.help(format!(
-                        "or add your own table [notify] to {}, and repeat this command",
-                        config.display()
-                    ))
-                })?;
+                );
+                let other = format!(
+                    "add your own table [notify] to {}, and repeat this command",
+                    config.display()
+                );
+                self.ask(&act, grant.pins_sinks(&commands), &other)?;
             }
             sinks::write(config, &copy)?;
         }
         sinks::check(config)
     }
 
-    fn ask(&self, act: &str) -> Result<(), Failure> {
+    /// Asks the host's owner. `--confirm` answers only for commands that the charter pins, because no
+    /// second person has seen any others. `other` is the way on without a yes.
+    fn ask(&self, act: &str, is_pinned: bool, other: &str) -> Result<(), Failure> {
+        if !is_pinned {
+            let why = "the operators have not signed these commands in the charter";
+            if !self.console.can_ask() {
+                return Err(Failure::local(LocalReason::NotConfirmed, format!("{act}: {why}"))
+                    .help(format!("read them and answer on a terminal, or {other}")));
+            }
+            self.console.explain(&format!("warning: {why}; after a no, {other}"));
+        }
         let cluster = self.args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
         let question = Question::new(Danger::Local, cluster, act.to_owned(), Vec::new());
-        question.settle(&self.args.confirm, None, self.console).map(drop)
+        question
+            .settle(&self.args.confirm.clone().filter(|_| is_pinned), None, self.console)
+            .map(drop)
     }
 }

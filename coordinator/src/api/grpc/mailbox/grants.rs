@@ -1,6 +1,7 @@
 //! The `Grants` service: what a new host fetches with its ticket.
 
 use quorate_attest::id::Digest;
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::grant_topic,
     pb::v1::{self as pb, grants_server::Grants},
@@ -59,6 +60,14 @@ impl Grants for MailboxService {
         if charter.party_of(&caller.key_name()) != charter.party_of_coordinator(id) {
             let what = format!("the sinks of coordinator {id} belong to another party");
             return Err(not_allowed(&caller, "the coordinators of its own party", what));
+        }
+        if charter.has_full_rights(&caller.key_name()) {
+            let sinks = self.notify.export_commands().map_err(Status::internal)?;
+            return Ok(Response::new(pb::CopySinksResponse { sinks }));
+        }
+        if caller.role() != Role::Coordinator {
+            let what = format!("{caller} may only vote, and cannot read the sinks");
+            return Err(not_allowed(&caller, "coordinators and operators", what));
         }
         if self.grant(request.into_inner().ticket).await.is_none() {
             return Err(malformed("ticket", "no grant for it is here; ask another coordinator"));
