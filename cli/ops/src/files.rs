@@ -145,12 +145,23 @@ pub fn read_at_most(path: &Path, max: u64) -> Result<Vec<u8>, Failure> {
     read.map_err(|error| Failure::file(path, error))
 }
 
-/// Durably creates a new world-readable file.
+/// Durably creates a new world-readable file, for a signed statement or a certificate.
 ///
 /// # Errors
 /// It exists, or a write failed.
 pub fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path);
+    fill(path, fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path), bytes)
+}
+
+/// Like [`create`], for settings. Their commands may hold a password, so only the owner can read them.
+///
+/// # Errors
+/// It exists, or a write failed.
+pub fn create_private(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+    fill(path, fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path), bytes)
+}
+
+fn fill(path: &Path, opened: std::io::Result<fs::File>, bytes: &[u8]) -> Result<(), Failure> {
     let mut file = opened.map_err(|error| {
         if error.kind() != std::io::ErrorKind::AlreadyExists {
             return Failure::file(path, error);

@@ -14,6 +14,7 @@ mod live;
 mod offline;
 mod parties;
 mod saved;
+mod secrets;
 mod support;
 mod test_hosts;
 mod user_text;

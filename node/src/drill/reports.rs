@@ -102,7 +102,7 @@ impl Reports {
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<PathBuf> {
         std::fs::create_dir_all(&self.folder)?;
         let path = self.folder.join(name);
-        file::replace(&path, bytes, Replace::DURABLE).map(|()| path)
+        file::replace(&path, bytes, Replace::PRIVATE).map(|()| path)
     }
 
     fn newest_of(&self, endings: &[&str]) -> io::Result<Option<(LogTime, PathBuf)>> {

@@ -114,6 +114,13 @@ impl Program {
         Self::default().args(words)
     }
 
+    /// Returns a shell that runs `script`. A script may set a password, so it travels in the
+    /// environment: other users can read a process's arguments.
+    pub(crate) fn shell(script: &str) -> Self {
+        let shell = Self::new(["/bin/sh", "-c", "eval \"unset QUORATE_SCRIPT; $QUORATE_SCRIPT\""]);
+        Self { stdout: Stdout::Text, ..shell.env("QUORATE_SCRIPT", script) }
+    }
+
     /// Returns the program's name, for messages. The arguments may hold secrets.
     pub(crate) fn name(&self) -> &str {
         self.command.first().and_then(|name| name.to_str()).unwrap_or_default()

@@ -73,7 +73,7 @@ fn write_copies(folder: &Path, member: &Member) -> Result<Vec<String>, Failure> 
         substitute("", &mut document);
         let text = toml::to_string(&document).map_err(|error| Failure::file(&path, error))?;
         let copy = format!("{COPY}{name}");
-        fs::write(folder.join(&copy), text).map_err(|error| Failure::file(&path, error))?;
+        files::create_private(&folder.join(&copy), text.as_bytes())?;
         names.push(copy);
     }
     Ok(names)

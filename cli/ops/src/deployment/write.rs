@@ -116,7 +116,7 @@ impl Writer<'_> {
             self.file(&format!("{folder}/charter.leaf"), &leaf)?;
             secrets.write(&self.root.join(&folder))?;
             let text = config::coordinator(self.deployment, at);
-            self.file(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
+            self.settings(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
             self.stores(&self.root.join(&folder).join("coordinator.toml"))?;
         }
         for member in &self.deployment.members {
@@ -129,15 +129,15 @@ impl Writer<'_> {
             let name = self.name(Role::Agent, member.name.as_str())?;
             enrol(&data, name, self.deployment.cluster.clone())?;
             let text = config::agent(self.deployment, member);
-            self.file(&format!("{folder}/agent.toml"), text.as_bytes())?;
+            self.settings(&format!("{folder}/agent.toml"), text.as_bytes())?;
             if charter.is_watched(&self.deployment.cluster) {
                 self.file(&format!("{folder}/{}", HostMode::Watching), b"")?;
             }
             if let Some(include) = &member.include {
-                self.file(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
+                self.settings(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
                 if let Some(script) = &include.setup {
                     let name = format!("{folder}/{}", super::system::SETUP_FILE);
-                    self.file(&name, script.as_bytes())?;
+                    self.settings(&name, script.as_bytes())?;
                 }
             }
         }
@@ -246,6 +246,10 @@ impl Writer<'_> {
 
     fn file(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
         files::create(&self.root.join(name), bytes)
+    }
+
+    fn settings(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+        files::create_private(&self.root.join(name), bytes)
     }
 
     fn directory(&self, path: &Path) -> Result<(), Failure> {

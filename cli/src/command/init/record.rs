@@ -114,9 +114,9 @@ impl Record {
     pub(in crate::command) fn write(&self, directory: &Path) -> Result<PathBuf, Failure> {
         let path = directory.join(format!("cluster-{}.toml", self.cluster));
         let text = toml::to_string(self).map_err(|error| Failure::file(&path, error))?;
-        files::create(&path, format!("{HEADER}{text}").as_bytes())?;
+        files::create_private(&path, format!("{HEADER}{text}").as_bytes())?;
         if let Some(file) = &self.system_file {
-            files::create(&self.system_path(directory), file.text.as_bytes())?;
+            files::create_private(&self.system_path(directory), file.text.as_bytes())?;
         }
         Ok(path)
     }

@@ -12,10 +12,10 @@ use quorate_attest::id::{ClusterId, MemberId};
 use serde::Deserialize;
 
 use super::placeholder::Values;
-use super::script::{SHELL, Script};
+use super::script::Script;
 use super::settings::SystemFile;
 use crate::host::disk_identity::resolved;
-use crate::host::program::{CallFailed, Output, Program, Stdout};
+use crate::host::program::{CallFailed, Output, Program};
 use crate::host::{GateConfig, Place};
 use crate::profile::HostPort;
 
@@ -198,12 +198,9 @@ fn try_reading(path: &Path) -> io::Result<()> {
 
 impl Script {
     pub(super) fn program(&self, folder: &Path, values: &Values) -> Program {
-        Program {
-            directory: Some(folder.to_owned()),
-            environment: self.environment(values),
-            stdout: Stdout::Text,
-            ..Program::new([SHELL, "-c", &self.text()])
-        }
+        let mut shell = Program::shell(&self.text());
+        shell.environment.extend(self.environment(values));
+        Program { directory: Some(folder.to_owned()), ..shell }
     }
 
     /// Describes a run that has not given what it should.
