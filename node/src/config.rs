@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_platform::settings;
 use serde::Deserialize;
 use thiserror::Error;
 
@@ -47,12 +48,8 @@ pub enum ConfigError {
         path: PathBuf,
     },
     /// The file is unreadable, not TOML, or has an unknown key or a value of another type.
-    #[error("configuration {path}: {source}")]
-    Read {
-        path: PathBuf,
-        /// The parser's error, with key, value and origin.
-        source: Box<config::ConfigError>,
-    },
+    #[error("configuration {path}: {why}")]
+    Read { path: PathBuf, why: String },
     /// A name or other value is malformed.
     #[error("configuration key {key} = {value:?}: {why}")]
     Name { key: &'static str, value: String, why: String },
@@ -163,7 +160,7 @@ struct File {
     drill: Option<signals::DrillTable>,
     member_process: Option<ProcessConfig>,
     #[serde(default)]
-    adapter: BTreeMap<String, config::Value>,
+    adapter: BTreeMap<String, toml::Value>,
     #[serde(default)]
     gate: GateConfig,
     #[serde(default)]
@@ -205,7 +202,7 @@ pub struct Config {
     /// The process `restart` acts on.
     pub member_process: Option<ProcessConfig>,
     /// The tables `[adapter.NAME]`, each of which makes an adapter.
-    pub adapter: BTreeMap<String, config::Value>,
+    pub adapter: BTreeMap<String, toml::Value>,
     /// The file it was read from: relative paths start beside it.
     pub file: PathBuf,
     /// The table `[gate]`: data directory and host.
@@ -228,15 +225,7 @@ impl Config {
     /// # Errors
     /// A file is unreadable or does not fit `T`.
     pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-        let overrides = config::Environment::with_prefix("QUORATE")
-            .prefix_separator("__")
-            .separator("__")
-            .try_parsing(true);
-        include::read(path)?
-            .add_source(overrides)
-            .build()
-            .and_then(config::Config::try_deserialize)
-            .map_err(|source| include::unreadable(path, source))
+        settings::with_overrides(include::read(path)?).map_err(|why| include::unreadable(path, why))
     }
 
     /// Builds this agent's adapters: one for each table, and the built-in readmit and process

@@ -54,8 +54,7 @@ fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_kee
         words.extend(device.split(' '));
         quorate(&words).good();
         let config = Config::load(&prod.join("agent-n2/agent.toml")).expect("the agent accepts it");
-        let fence: serde_json::Value =
-            config.adapter["fence"].clone().try_deserialize().expect("a table");
+        let fence: serde_json::Value = config.adapter["fence"].clone().try_into().expect("a table");
         let plugs = ["n1", "n2", "n3"].map(|it| fence["devices"][it]["options"]["plug"].as_str());
         assert_eq!(plugs, [Some("n1"), None, Some("7")], "{system}");
         // `join` configures a new host's agent from this file.

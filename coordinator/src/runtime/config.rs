@@ -3,7 +3,6 @@
 //! Unknown keys are refused by name, relative paths are relative to the file, and relations between
 //! numbers are checked here, once: nothing below this module meets an inconsistent configuration.
 
-use quorate_attest::redact;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -11,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_platform::file;
+use quorate_platform::settings;
 use serde::Deserialize;
 
 /// The smallest store quota: one full Raft window, one snapshot and the ballast fit in it.
@@ -24,12 +23,8 @@ pub enum ConfigError {
     #[error("configuration {path}: there is no such file")]
     Missing { path: PathBuf },
     /// The file is unreadable, not TOML, or has an unknown key or a value of another type.
-    #[error("configuration {path}: {source}")]
-    Read {
-        path: PathBuf,
-        /// The parser's error, with key, value and origin.
-        source: Box<config::ConfigError>,
-    },
+    #[error("configuration {path}: {why}")]
+    Read { path: PathBuf, why: String },
     #[error("configuration key {key} = {value:?} is not host:port")]
     Address { key: String, value: String },
     /// A coordinator id is not a decimal number from 1 to 2^63 - 1.
@@ -231,26 +226,14 @@ impl Config {
 
     /// Reads the settings as they are written, with the `QUORATE__…` overrides and unchecked.
     pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-        let read = |source: config::ConfigError| {
+        settings::read(path).and_then(settings::with_overrides).map_err(|why| {
             let path = path.to_owned();
             if path.exists() {
-                let source = config::ConfigError::Message(redact::parser_message(&source));
-                ConfigError::Read { path, source: Box::new(source) }
+                ConfigError::Read { path, why }
             } else {
                 ConfigError::Missing { path }
             }
-        };
-        let text = file::read_edited(path, file::TEXT_BYTES_MAX)
-            .map_err(|why| read(config::ConfigError::Message(why.to_string())))?;
-        config::Config::builder()
-            .add_source(config::File::from_str(&text, config::FileFormat::Toml))
-            .add_source(
-                config::Environment::with_prefix("QUORATE").separator("__").try_parsing(true),
-            )
-            .build()
-            .map_err(read)?
-            .try_deserialize()
-            .map_err(read)
+        })
     }
 
     fn check(file: File, base: &Path) -> Result<Self, ConfigError> {

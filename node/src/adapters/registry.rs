@@ -118,7 +118,7 @@ pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
 /// Builds the adapters of all tables.
 pub fn build(
     site: &Site<'_>,
-    tables: &BTreeMap<String, config::Value>,
+    tables: &BTreeMap<String, toml::Value>,
 ) -> Result<Adapters, AdapterConfigError> {
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();

@@ -38,7 +38,7 @@ fn configure_manager() -> String {
 pub(crate) struct Rehearsal<'a> {
     pub(crate) site: Site<'a>,
     /// The table `[adapter.fence]`.
-    pub(crate) fence: Option<&'a config::Value>,
+    pub(crate) fence: Option<&'a toml::Value>,
     pub(crate) adapters: &'a Adapters,
     pub(crate) charter: &'a Charter,
     /// The adapter that the charter names for the cluster.

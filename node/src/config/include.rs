@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
-use config::{ConfigBuilder, Format as _, Map, Source, Value, builder::DefaultState};
 use quorate_attest::redact;
-use quorate_platform::file;
+use quorate_platform::settings;
+use toml::{Table, Value};
 
 use super::ConfigError;
 
@@ -17,11 +17,11 @@ const TABLES: [&str; 3] = ["member_process", "gate", ADAPTERS];
 const ADAPTERS: &str = "adapter";
 
 /// Reads the configuration at `path` and the file that it includes, if any.
-pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigError> {
-    let main = parse(path).map_err(|error| unreadable(path, error))?;
-    let mut builder = config::Config::builder().add_source(ParsedFile(main.clone()));
-    let Some(name) = main.get("include") else { return Ok(builder) };
-    let name = name.clone().into_string().map_err(|error| unreadable(path, error))?;
+pub(super) fn read(path: &Path) -> Result<Table, ConfigError> {
+    let mut main = settings::read(path).map_err(|why| unreadable(path, why))?;
+    let Some(name) = main.get("include") else { return Ok(main) };
+    let no_name = || unreadable(path, "`include` must be a file's name in quotes".to_owned());
+    let name = name.as_str().ok_or_else(no_name)?.to_owned();
     let included = path.parent().unwrap_or(Path::new(".")).join(&name);
     let refused = |why: String| ConfigError::Name { key: "include", value: name.clone(), why };
     if !included.is_file() {
@@ -30,8 +30,7 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
             included.display()
         )));
     }
-    let failed = |error| unreadable(&included, error);
-    for (key, value) in parse(&included).map_err(failed)? {
+    for (key, value) in settings::read(&included).map_err(|why| unreadable(&included, why))? {
         if !TABLES.contains(&key.as_str()) {
             let key = redact::value(&key);
             return Err(refused(format!(
@@ -40,55 +39,24 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
                 path.display()
             )));
         }
-        let kept = match main.get(&key) {
-            None => value,
-            Some(own) if key == ADAPTERS => {
-                let own = own.clone().into_table().map_err(|error| unreadable(path, error))?;
-                let mut kept: Map<String, Value> = value.into_table().map_err(failed)?;
-                kept.retain(|name, _| !own.contains_key(name));
-                kept.into()
-            }
-            Some(_) => continue,
+        let Value::Table(table) = value else {
+            return Err(unreadable(&included, format!("`{key}` must be a table")));
         };
-        builder = builder.set_default(key, kept).map_err(failed)?;
+        match main.get_mut(&key) {
+            None => drop(main.insert(key, table.into())),
+            Some(Value::Table(own)) if key == ADAPTERS => {
+                for (adapter, table) in table {
+                    own.entry(adapter).or_insert(table);
+                }
+            }
+            Some(_) => {}
+        }
     }
-    Ok(builder)
-}
-
-/// Parses one file. Each value remembers the file, for later errors.
-fn parse(path: &Path) -> Result<Map<String, Value>, config::ConfigError> {
-    let text = file::read_edited(path, file::TEXT_BYTES_MAX)
-        .map_err(|why| config::ConfigError::Message(why.to_string()))?;
-    if text.trim().is_empty() {
-        let why = "it is empty; copy it again from the folder that `quorate init` wrote";
-        return Err(config::ConfigError::Message(why.to_owned()));
-    }
-    let uri = Some(path.display().to_string());
-    let parsed = config::FileFormat::Toml.parse(uri.as_ref(), &text);
-    parsed.map_err(|cause| config::ConfigError::FileParse { uri, cause })
-}
-
-/// A parsed file as a configuration source.
-#[derive(Debug, Clone)]
-struct ParsedFile(Map<String, Value>);
-
-impl Source for ParsedFile {
-    fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
-        Box::new(self.clone())
-    }
-
-    fn collect(&self) -> Result<Map<String, Value>, config::ConfigError> {
-        Ok(self.0.clone())
-    }
+    Ok(main)
 }
 
 /// Builds the error for a file that is missing or cannot be parsed.
-pub(super) fn unreadable(path: &Path, source: config::ConfigError) -> ConfigError {
+pub(super) fn unreadable(path: &Path, why: String) -> ConfigError {
     let path = path.to_owned();
-    if path.exists() {
-        let source = config::ConfigError::Message(redact::parser_message(&source));
-        ConfigError::Read { path, source: Box::new(source) }
-    } else {
-        ConfigError::Missing { path }
-    }
+    if path.exists() { ConfigError::Read { path, why } } else { ConfigError::Missing { path } }
 }

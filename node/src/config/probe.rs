@@ -41,8 +41,8 @@ pub(super) struct ProbeTable {
     timeout_ms: u64,
     failures: u32,
     freshness_ms: u64,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
 }
 
 impl Default for ProbeTable {
@@ -65,9 +65,9 @@ pub(super) struct PeerTable {
     member: String,
     probe: Addresses,
     /// Replaces `probe.tls` for this peer.
-    tls: Option<config::Value>,
+    tls: Option<toml::Value>,
     /// Replaces `probe.auth` for this peer.
-    auth: Option<config::Value>,
+    auth: Option<toml::Value>,
 }
 
 /// A table `[[fence]]`.
@@ -89,7 +89,7 @@ impl FenceTable {
             }
             Some(_) | None => Err(ConfigError::Name {
                 key: "fence.command",
-                value: self.command.join(" "),
+                value: self.command.first().cloned().unwrap_or_default(),
                 why: "it must begin with a program's absolute path".to_owned(),
             }),
         }

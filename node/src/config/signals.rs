@@ -17,8 +17,8 @@ const DRILL_MS_MAX: u64 = 732 * DAY_MS;
 #[serde(deny_unknown_fields)]
 pub(super) struct PrometheusTable {
     url: String,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
 }
 
 #[derive(Debug, Clone, Deserialize)]

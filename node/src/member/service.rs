@@ -119,7 +119,7 @@ pub(crate) struct Service {
 
 impl Remains {
     /// Returns those of the member of `site`. `tables` are the agent's `[adapter]` tables.
-    pub(crate) fn of(site: &Site<'_>, tables: &BTreeMap<String, config::Value>) -> Self {
+    pub(crate) fn of(site: &Site<'_>, tables: &BTreeMap<String, toml::Value>) -> Self {
         let process = site.supervisor().map(|it| Manager::Process(Box::new(it)));
         let unit = || {
             let agent_dir = Some(site.data_dir.to_owned());

@@ -88,15 +88,16 @@ impl MemberCommands {
     /// Builds the commands. The error is the key of an empty one.
     pub(crate) fn new(site: &Site<'_>, config: &CommandsConfig) -> Result<Self, &'static str> {
         let program = |key: &'static str, text: &CommandText| {
-            let words = match text {
-                CommandText::Shell(text) if text.trim().is_empty() => Vec::new(),
+            let folder = site.path(Path::new("."));
+            let program = match text {
+                CommandText::Shell(text) if text.trim().is_empty() => None,
                 CommandText::Shell(text) => {
-                    let script = format!("{}\n{text}", config.functions);
-                    ["/bin/sh", "-c", &script, key].map(str::to_owned).to_vec()
+                    let shell = Program::shell(&format!("{}\n{text}", config.functions));
+                    Some(Program { directory: Some(folder), ..shell.args([key]) })
                 }
-                CommandText::Words(words) => words.clone(),
+                CommandText::Words(words) => Program::in_directory(words, &folder),
             };
-            let program = Program::in_directory(&words, &site.path(Path::new("."))).ok_or(key)?;
+            let program = program.ok_or(key)?;
             let mut program =
                 program.env("QUORATE_CLUSTER", site.cluster).env("QUORATE_MEMBER", site.member);
             if let Some(data) = &site.gate.directory {
@@ -122,8 +123,8 @@ impl MemberCommands {
     }
 
     /// Returns the commands of the table `[adapter.service]`. Its adapter reports mistakes.
-    pub(crate) fn of(site: &Site<'_>, table: &config::Value) -> Option<Self> {
-        Self::new(site, &table.clone().try_deserialize().ok()?).ok()
+    pub(crate) fn of(site: &Site<'_>, table: &toml::Value) -> Option<Self> {
+        Self::new(site, &table.clone().try_into().ok()?).ok()
     }
 
     /// Returns each command with its key.

@@ -38,9 +38,8 @@ pub(crate) fn system_bus() -> String {
 }
 
 /// Returns the member's own unit from the table `[adapter.systemd]`. Its adapter reports mistakes.
-pub(crate) fn unit_in(table: &config::Value) -> Option<MemberUnit> {
-    let mut keys = table.clone().into_table().ok()?;
-    let mut text = |key: &str| keys.remove(key)?.into_string().ok();
+pub(crate) fn unit_in(table: &toml::Value) -> Option<MemberUnit> {
+    let text = |key: &str| table.get(key)?.as_str().map(str::to_owned);
     let address = text("address").unwrap_or_else(system_bus);
     Some(MemberUnit { name: text("unit")?, address, agent_dir: None })
 }

@@ -127,19 +127,18 @@ impl Profile {
     }
 
     /// Returns the value of `data_key` in an agent's `[adapter]` tables.
-    pub(crate) fn data_dir(&self, tables: &BTreeMap<String, config::Value>) -> Option<PathBuf> {
+    pub(crate) fn data_dir(&self, tables: &BTreeMap<String, toml::Value>) -> Option<PathBuf> {
         self.path(self.data_key.as_ref()?, tables)
     }
 
     /// Returns the value of `forensic_key` in an agent's `[adapter]` tables.
-    pub(crate) fn forensic_dir(&self, tables: &BTreeMap<String, config::Value>) -> Option<PathBuf> {
+    pub(crate) fn forensic_dir(&self, tables: &BTreeMap<String, toml::Value>) -> Option<PathBuf> {
         self.path(self.forensic_key.as_ref()?, tables)
     }
 
-    fn path(&self, key: &str, tables: &BTreeMap<String, config::Value>) -> Option<PathBuf> {
-        let own = tables.get(&*self.name)?.clone();
-        let value = key.split('.').try_fold(own, |it, part| it.into_table().ok()?.remove(part))?;
-        Some(value.into_string().ok()?.into())
+    fn path(&self, key: &str, tables: &BTreeMap<String, toml::Value>) -> Option<PathBuf> {
+        let value = key.split('.').try_fold(tables.get(&*self.name)?, |it, part| it.get(part))?;
+        Some(value.as_str()?.into())
     }
 }
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_attest::redact;
 use quorate_attest::remediation::Kind;
+use quorate_platform::settings;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
@@ -24,9 +24,9 @@ use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 pub(crate) struct Table {
     name: String,
     file: PathBuf,
-    value: config::Value,
+    value: toml::Value,
     /// All tables of the configuration.
-    all: Arc<BTreeMap<String, config::Value>>,
+    all: Arc<BTreeMap<String, toml::Value>>,
     guarded: GuardedSystems,
 }
 
@@ -35,7 +35,7 @@ impl Table {
     pub(crate) fn new(
         name: &str,
         site: &Site<'_>,
-        all: &Arc<BTreeMap<String, config::Value>>,
+        all: &Arc<BTreeMap<String, toml::Value>>,
         guarded: &GuardedSystems,
     ) -> Self {
         Self {
@@ -63,20 +63,16 @@ impl Table {
     /// [`AdapterConfigError::Read`] for an unknown key or a value of another type.
     pub(crate) fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
         let Self { name: adapter, file, value, .. } = self;
-        let refused = |source: config::ConfigError| {
-            let source = Box::new(config::ConfigError::Message(redact::parser_message(&source)));
-            AdapterConfigError::Read { adapter, file, source }
-        };
-        value.try_deserialize().map_err(refused)
+        settings::convert(value).map_err(|why| AdapterConfigError::Read { adapter, file, why })
     }
 
     /// Returns another adapter's table of the same configuration.
-    pub(crate) fn sibling(&self, name: &str) -> Option<&config::Value> {
+    pub(crate) fn sibling(&self, name: &str) -> Option<&toml::Value> {
         self.all.get(name)
     }
 
     /// Returns all adapters' tables of the same configuration.
-    pub(crate) fn siblings(&self) -> &BTreeMap<String, config::Value> {
+    pub(crate) fn siblings(&self) -> &BTreeMap<String, toml::Value> {
         &self.all
     }
 
@@ -84,10 +80,10 @@ impl Table {
     pub(crate) fn all_paths(&self, name: &str) -> Vec<PathBuf> {
         let (mut left, mut paths) = (Vec::from_iter(self.all.iter()), Vec::new());
         while let Some((key, value)) = left.pop() {
-            if let config::ValueKind::Table(inner) = &value.kind {
+            if let Some(inner) = value.as_table() {
                 left.extend(inner);
             } else if key == name {
-                paths.push(value.to_string().into());
+                paths.extend(value.as_str().map(PathBuf::from));
             }
         }
         paths
@@ -104,7 +100,7 @@ impl Table {
     /// # Errors
     /// [`AdapterConfigError::Refused`] for a bad key or file.
     pub(crate) fn take_access(&mut self, site: &Site<'_>) -> Result<Access, AdapterConfigError> {
-        let config::ValueKind::Table(keys) = &mut self.value.kind else {
+        let Some(keys) = self.value.as_table_mut() else {
             return Ok(Access::default());
         };
         let (tls, auth) = (keys.remove("tls"), keys.remove("auth"));
@@ -152,13 +148,8 @@ pub enum AdapterConfigError {
     #[error("[adapter.{name}] of {file}: there is no such adapter; the adapters are {known}")]
     Unknown { name: String, file: PathBuf, known: String },
     /// A table has an unknown key, misses one, or has a value of another type.
-    #[error("[adapter.{adapter}] of {file}: {source}")]
-    Read {
-        adapter: String,
-        file: PathBuf,
-        /// The parser's error, with key and value.
-        source: Box<config::ConfigError>,
-    },
+    #[error("[adapter.{adapter}] of {file}: {why}")]
+    Read { adapter: String, file: PathBuf, why: String },
     #[error("[adapter.{adapter}] of {file}: {key} = {value:?}: {why}")]
     Refused { adapter: String, key: &'static str, value: String, file: PathBuf, why: String },
     /// The stability window of a restart does not fit into the time to verify.

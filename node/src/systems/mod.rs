@@ -58,7 +58,7 @@ pub fn declaration(adapter: &str) -> Option<&'static Declaration> {
 
 /// Returns the declarations of the systems among an agent's `[adapter]` tables.
 pub fn declarations(
-    tables: &BTreeMap<String, config::Value>,
+    tables: &BTreeMap<String, toml::Value>,
 ) -> impl Iterator<Item = &'static Declaration> {
     tables.keys().filter_map(|name| declaration(name))
 }

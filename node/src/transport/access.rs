@@ -75,8 +75,8 @@ impl Access {
     /// [`AccessInvalid`] for an unknown key, an incomplete pair or an unusable file.
     pub fn new(
         base: &Path,
-        tls: Option<config::Value>,
-        auth: Option<config::Value>,
+        tls: Option<toml::Value>,
+        auth: Option<toml::Value>,
     ) -> Result<Self, AccessInvalid> {
         let tls = tls.map(|table| read_tls(base, table).map(Box::new)).transpose()?;
         let auth = auth.map(|table| read_auth(base, table)).transpose()?;
@@ -160,7 +160,7 @@ impl Access {
 /// that was pasted into the wrong place.
 fn strings(
     name: &'static str,
-    table: config::Value,
+    table: toml::Value,
     known: &[&str],
 ) -> Result<BTreeMap<String, String>, AccessInvalid> {
     let refuse = |problem: String| {
@@ -169,16 +169,18 @@ fn strings(
             format!("{problem}; the keys of this table are {keys}, and secrets go into files");
         AccessInvalid::hidden(name, why)
     };
-    let table = table.into_table().map_err(|_| refuse("it is not a table".into()))?;
-    let entry = |(key, value): (String, config::Value)| match value.into_string() {
+    let toml::Value::Table(table) = table else { return Err(refuse("it is not a table".into())) };
+    let entry = |(key, value): (String, toml::Value)| match value.as_str() {
         _ if !known.contains(&key.as_str()) => Err(refuse(format!("unknown key `{key}`"))),
-        Ok(text) if !text.is_empty() && !text.contains("-----BEGIN") => Ok((key, text)),
-        Ok(_) | Err(_) => Err(refuse(format!("`{key}` is not a path or a name"))),
+        Some(text) if !text.is_empty() && !text.contains("-----BEGIN") => {
+            Ok((key, text.to_owned()))
+        }
+        Some(_) | None => Err(refuse(format!("`{key}` is not a path or a name"))),
     };
     table.into_iter().map(entry).collect()
 }
 
-fn read_tls(base: &Path, table: config::Value) -> Result<Tls, AccessInvalid> {
+fn read_tls(base: &Path, table: toml::Value) -> Result<Tls, AccessInvalid> {
     let table = strings("tls", table, TLS_KEYS)?;
     let path = |key| table.get(key).map(|path| base.join(path));
     let identity = match (path("certificate"), path("key")) {
@@ -202,7 +204,7 @@ fn read_tls(base: &Path, table: config::Value) -> Result<Tls, AccessInvalid> {
     Ok(tls)
 }
 
-fn read_auth(base: &Path, table: config::Value) -> Result<Auth, AccessInvalid> {
+fn read_auth(base: &Path, table: toml::Value) -> Result<Auth, AccessInvalid> {
     let table = strings("auth", table, AUTH_KEYS)?;
     let path = |key| table.get(key).map(|path| base.join(path));
     match (table.get("user"), path("password_file"), path("token_file")) {

@@ -67,6 +67,17 @@ fn an_unknown_key_is_refused_by_name() {
 }
 
 #[test]
+fn a_value_of_another_type_is_refused_with_its_key() {
+    for (table, key) in [("[probe]", "failures"), ("[member_process]", "stop_grace_ms")] {
+        for value in ["30.000", "true", "\"on\""] {
+            let text = WHOLE.replace(table, &format!("{table}\n{key} = {value}"));
+            let refused = load(&text).expect_err(value).to_string();
+            assert!(refused.contains("invalid type") && refused.contains(key), "{refused}");
+        }
+    }
+}
+
+#[test]
 fn an_adapters_table_is_refused_at_load_with_key_value_and_origin() {
     let list = "[adapter.ban-list]\nurl = \"http://127.0.0.1:9001/bans\"";
     for (table, words) in [

@@ -37,9 +37,7 @@ pub fn parser_message(error: &dyn Display) -> String {
         line.trim_start_matches(|c: char| c == ' ' || c.is_ascii_digit()).starts_with('|')
     };
     let message = error.to_string();
-    // The `config` crate ends with a line " in PATH"; callers name the file themselves.
-    let lines = message.lines().filter(|line| !line.trim().is_empty() && !line.starts_with(" in "));
-    let lines = lines.filter(|line| !is_source(line));
+    let lines = message.lines().filter(|line| !line.trim().is_empty() && !is_source(line));
     let message = lines.map(str::trim).collect::<Vec<_>>().join(": ");
     // The names that serde lists as expected are the program's own, and a path follows the quotes.
     let found = message.rfind(", expected ").map_or(message.as_str(), |at| &message[..at]);

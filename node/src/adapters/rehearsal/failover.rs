@@ -72,10 +72,8 @@ impl Rehearsal<'_> {
     }
 
     fn has_devices(&self) -> bool {
-        let devices = |table: &config::Value| {
-            table.clone().into_table().ok()?.get("devices")?.clone().into_table().ok()
-        };
-        self.fence.and_then(devices).is_some_and(|it| !it.is_empty())
+        let devices = self.fence.and_then(|table| table.get("devices")?.as_table());
+        devices.is_some_and(|it| !it.is_empty())
     }
 
     /// Asks the members themselves, for a system or a coordinator that has no readings.

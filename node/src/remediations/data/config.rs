@@ -4,11 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use config::ValueKind;
 use glob::Pattern;
 use quorate_attest::remediation::Kind;
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use super::archive::Exclusions;
 use super::deployment::Deployment;
@@ -40,15 +38,10 @@ struct DataTable {
     store: Option<String>,
     s3: Option<S3Table>,
     scratch_dir: Option<PathBuf>,
-    #[serde(default, deserialize_with = "whole_number")]
     every_ms: Option<u64>,
-    #[serde(default, deserialize_with = "whole_number")]
     keep: Option<u64>,
-    #[serde(default, deserialize_with = "whole_number")]
     keep_ms: Option<u64>,
-    #[serde(default, deserialize_with = "whole_number")]
     verified_within_ms: Option<u64>,
-    #[serde(default, deserialize_with = "whole_number")]
     timeout_ms: Option<u64>,
     #[serde(default)]
     exclude: Vec<String>,
@@ -69,16 +62,6 @@ struct DataTable {
     roll_forward: Words,
     replay: Words,
     state_hash: Words,
-}
-
-/// Reads a count or a time. The usual conversion would make `keep = true` one backup, and
-/// `every_ms = 0.4` no schedule.
-fn whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
-    let value = config::Value::deserialize(from)?;
-    let is_fraction = matches!(value.kind, ValueKind::Float(it) if it.fract() != 0.0);
-    let number = Some(value).filter(|it| !is_fraction && it.kind != ValueKind::Boolean(true));
-    let number = number.and_then(|it| it.into_uint().ok());
-    number.map(Some).ok_or_else(|| D::Error::custom("expected a whole number of at least 0"))
 }
 
 impl DataTable {
@@ -323,21 +306,20 @@ impl Data {
 
 #[cfg(test)]
 mod tests {
+    use quorate_platform::settings;
+
     use super::*;
 
     #[test]
     fn counts_and_times_are_not_rounded_or_made_from_true() {
         let read = |text: &str| {
-            let source = config::File::from_str(text, config::FileFormat::Toml);
-            let table = config::Config::builder().add_source(source).build().unwrap();
-            table.try_deserialize::<DataTable>().map(|it| it.keep.or(it.every_ms))
+            settings::convert::<DataTable>(toml::from_str(text).unwrap())
+                .map(|it| it.keep.or(it.every_ms))
         };
-        for text in ["keep = 3", "keep = '3'", "keep = 3.0"] {
-            assert_eq!(read(text).unwrap(), Some(3), "{text}");
-        }
+        assert_eq!(read("keep = 3").unwrap(), Some(3));
         for (key, value) in [("keep", "true"), ("keep", "-1"), ("every_ms", "0.4")] {
-            let refused = read(&format!("{key} = {value}")).unwrap_err().to_string();
-            assert!(refused.contains("whole number") && refused.contains(key), "{refused}");
+            let refused = read(&format!("{key} = {value}")).unwrap_err();
+            assert!(refused.contains("expected u") && refused.contains(key), "{refused}");
         }
     }
 }

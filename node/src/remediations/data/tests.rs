@@ -37,9 +37,8 @@ impl Host {
              position = [\"cat\", \"member/height\"]\n{settings}"
         );
         fs::create_dir_all(root.path().join("member/deep")).unwrap();
-        let source = ::config::File::from_str(&text, ::config::FileFormat::Toml);
-        let tables = ::config::Config::builder().add_source(source).build().unwrap();
-        let process: ProcessConfig = tables.get("member_process").unwrap();
+        let tables: toml::Table = text.parse().unwrap();
+        let process: ProcessConfig = tables["member_process"].clone().try_into().unwrap();
         let second = Duration::from_secs(1);
         let site = Site {
             cluster: &"demo".parse().unwrap(),
@@ -62,7 +61,7 @@ impl Host {
             validator_keys: None,
             permits: &Permits::default(),
         };
-        let adapters = build(&site, &tables.get("adapter").unwrap()).unwrap();
+        let adapters = build(&site, &tables["adapter"].clone().try_into().unwrap()).unwrap();
         let (adapter, backups) =
             (adapters.of(Kind::RestoreBackup).unwrap(), adapters.backups().unwrap().clone());
         let process = ProcessAdapter::new("demo", "n1", process, None);

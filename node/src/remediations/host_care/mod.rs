@@ -131,9 +131,8 @@ struct HostCare {
 }
 
 /// Returns whether the tables `[adapter.NAME]` let the agent clean a disk.
-pub(crate) fn cleans_disks(tables: &BTreeMap<String, config::Value>) -> bool {
-    let host = tables.get("host").and_then(|host| host.clone().into_table().ok());
-    host.is_some_and(|host| host.contains_key("clean"))
+pub(crate) fn cleans_disks(tables: &BTreeMap<String, toml::Value>) -> bool {
+    tables.get("host").is_some_and(|host| host.get("clean").is_some())
 }
 
 pub(crate) fn build(

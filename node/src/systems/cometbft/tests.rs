@@ -73,10 +73,7 @@ async fn reply(mut stream: TcpStream, answers: Value) -> Option<()> {
 
 fn build(member: &str, keys: &str) -> Result<CometAdapter, String> {
     let text = format!("[cometbft]\n{keys}");
-    let file = config::File::from_str(&text, config::FileFormat::Toml);
-    let whole = config::Config::builder().add_source(file).build().unwrap();
-    let tables: BTreeMap<String, config::Value> =
-        BTreeMap::from([("cometbft".to_owned(), whole.get("cometbft").unwrap())]);
+    let tables: BTreeMap<String, toml::Value> = toml::from_str(&text).unwrap();
     let probe = ProbeConfig {
         interval: SOON,
         timeout: SOON,

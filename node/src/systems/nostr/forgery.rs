@@ -41,8 +41,8 @@ pub(crate) struct EvidenceConfig {
     directory: Option<PathBuf>,
     /// `ws(s)://host:port/path` of a relay that is asked for what the directory does not have.
     relay: Option<String>,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
 }
 
 #[derive(Debug, Clone)]

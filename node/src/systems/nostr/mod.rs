@@ -120,8 +120,8 @@ impl NostrKey {
 pub(crate) struct ControlConfig {
     /// `ws(s)://host:port/path` of the relay.
     relay: String,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
     /// The file with the secret key of a publisher that is never banned: 64 hexadecimal digits, mode 0600.
     key_file: PathBuf,
     /// On how many fresh connections it is made; each worker of a relay reads its list by itself.
@@ -259,7 +259,7 @@ pub(crate) async fn fetch(relay: &HttpAddress, id: &str) -> Result<Option<Value>
 pub(crate) fn relay(
     site: &Site<'_>,
     url: &str,
-    (tls, auth): (Option<config::Value>, Option<config::Value>),
+    (tls, auth): (Option<toml::Value>, Option<toml::Value>),
     outer: &Access,
 ) -> Result<HttpAddress, String> {
     let relay = HttpAddress::parse(url, "ws")?;

@@ -89,11 +89,11 @@ pub(super) fn profile() -> Profile {
 /// Returns the probe command of the file that an agent's `[adapter]` tables name. The adapter reports
 /// mistakes.
 pub(crate) fn probe(
-    tables: &BTreeMap<String, config::Value>,
+    tables: &BTreeMap<String, toml::Value>,
     (cluster, member): (&ClusterId, &MemberId),
     folder: &Path,
 ) -> Option<ShellProbe> {
-    let table: SystemTable = tables.get(NAME)?.clone().try_deserialize().ok()?;
+    let table: SystemTable = tables.get(NAME)?.clone().try_into().ok()?;
     let Probe::Command(script) = SystemFile::read(&folder.join(table.file)).ok()?.probe else {
         return None;
     };

@@ -47,12 +47,12 @@ pub struct FileStart {
 impl FileStart {
     /// Reads the file that `table`, an agent's `[adapter.system]`, names.
     pub(crate) fn new(
-        table: &config::Value,
+        table: &toml::Value,
         names: (&ClusterId, &MemberId),
         (config, data_dir): (&Path, &Path),
         (gate, charter): (&GateConfig, &Charter),
     ) -> Result<Self, String> {
-        let table: SystemTable = table.clone().try_deserialize().map_err(|why| why.to_string())?;
+        let table: SystemTable = quorate_platform::settings::convert(table.clone())?;
         let folder = file::parent(config);
         let file = SystemFile::read(&folder.join(&table.file)).map_err(|why| why.to_string())?;
         let here = Installation::new((file, &table), names, (folder, data_dir), gate)?;

@@ -22,10 +22,9 @@ use super::{action, proposal, token};
 pub(crate) const SOON: Duration = Duration::from_secs(5);
 
 /// The tables `[adapter.*]` of `toml`.
-pub(crate) fn tables(toml: &str) -> BTreeMap<String, config::Value> {
-    let file = config::File::from_str(toml, config::FileFormat::Toml);
-    let whole = config::Config::builder().add_source(file).build().expect("TOML");
-    whole.get("adapter").expect("tables")
+pub(crate) fn tables(toml: &str) -> BTreeMap<String, toml::Value> {
+    let whole: toml::Table = toml.parse().expect("TOML");
+    whole["adapter"].clone().try_into().expect("tables")
 }
 
 /// The probe settings of an agent that probes nobody.

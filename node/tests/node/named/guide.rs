@@ -39,9 +39,7 @@ async fn service(looks: bool) -> (FlagAdapter, tempfile::TempDir) {
     })
     .await;
     let table = format!("flag = {flag:?}\nquiet = \"http://{address}/status#mode=maintenance\"");
-    let file = config::File::from_str(&table, config::FileFormat::Toml);
-    let read = config::Config::builder().add_source(file).build().expect("TOML");
-    let FlagConfig { flag, quiet } = read.try_deserialize().expect("the table");
+    let FlagConfig { flag, quiet } = toml::from_str(&table).expect("the table");
     (FlagAdapter { flag, quiet: quiet.parse().expect("a probe") }, directory)
 }
 

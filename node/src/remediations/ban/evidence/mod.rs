@@ -28,8 +28,8 @@ pub(crate) enum Format {
 pub(crate) struct EvidenceTable {
     pub(crate) format: Format,
     rpc: Option<String>,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
     validators: Option<Vec<ValidatorLine>>,
     max_age_blocks: Option<u64>,
     pub(crate) command: Option<Vec<String>>,

@@ -31,7 +31,7 @@ pub(in crate::remediations::data) struct S3Table {
     proxy: Option<String>,
     endpoint: Option<String>,
     region: Option<String>,
-    tls: Option<config::Value>,
+    tls: Option<toml::Value>,
 }
 
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub(super) struct Connection {
     proxy: Option<Server>,
     /// The folder of the configuration, and the table `tls`. Its files are read only when needed,
     /// because the gate loads this configuration too and must not depend on them.
-    tls: (PathBuf, Option<config::Value>),
+    tls: (PathBuf, Option<toml::Value>),
 }
 
 /// Hands `object_store` a client with this crate's TLS settings.

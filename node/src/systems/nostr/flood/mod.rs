@@ -37,8 +37,8 @@ const WINDOW_SECONDS: RangeInclusive<u64> = 30..=3_600;
 pub(crate) struct FloodConfig {
     /// `ws(s)://host:port/path` of this agent's own relay.
     relay: String,
-    tls: Option<config::Value>,
-    auth: Option<config::Value>,
+    tls: Option<toml::Value>,
+    auth: Option<toml::Value>,
     /// The number of events of one key within the window that is a flood.
     #[serde(default = "events")]
     events: usize,
