@@ -297,7 +297,7 @@ impl Gate {
             planned == Planned::Restart || planned != Planned::Rejoin && !is_dead
         });
         cluster.map_or(Ok(()), |cluster| not_dead(&self.who, &known, cluster, &place))?;
-        let disk = (&place, self.readmission(&known.view));
+        let disk = (&place, log.and_then(|log| log.cluster(&self.who.cluster)));
         report.map_or(Ok(()), |report| self.disk.foresee(report, disk))
     }
 

@@ -56,6 +56,11 @@ impl OwnDisk {
         is_named && place.data().is_ok_and(|names| !names.is_empty())
     }
 
+    /// Returns whether `place` has the marker of another disk.
+    pub(crate) fn has_other_marker_than(self, place: &Place) -> bool {
+        self.marker.zip(place.identity()).is_some_and(|(own, found)| own != found)
+    }
+
     /// Returns whether the system's own ids in `place` are those of another disk.
     pub(crate) fn has_other_ids_than(self, place: &Place) -> bool {
         self.ids.zip(place.ids()).is_some_and(|(own, found)| own != found)

@@ -15,7 +15,7 @@ mod restart;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorate_attest::history::Readmitted;
+use quorate_attest::history::ClusterHistory;
 use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, Start};
 
@@ -39,8 +39,8 @@ use crate::host::Place;
 use crate::host::launch::Launch;
 use crate::host::own_disk::OwnDisk;
 
-/// The data directory, and the member's newest readmission.
-pub(super) type Disk<'a> = (&'a Place, Option<&'a Readmitted>);
+/// The data directory, and the log's record of the cluster.
+pub(super) type Disk<'a> = (&'a Place, Option<&'a ClusterHistory>);
 
 /// One gate's check of its member's disk.
 #[derive(Debug)]
@@ -131,10 +131,20 @@ impl DiskGuard {
 
     /// Refuses a disk that nothing has identified. Returns a warning if root has accepted it.
     fn identify(&self, report: &DiskReport, disk: Disk<'_>) -> Result<Option<String>, Refusal> {
-        let (place, readmission) = disk;
+        let (place, standing) = (disk.0, disk.1.map(|cluster| &cluster.standing));
+        let readmission = standing.and_then(|it| it.readmitted.get(&self.config.member));
+        let has_dead_disks =
+            standing.is_some_and(|it| !it.dead_members.is_empty() || !it.readmitted.is_empty());
         let own = OwnDisk::load(&self.config.data_dir, readmission);
         let is_marked_as_own = own.map(|own| own.is_at(place));
         let unidentified = match &report.sight {
+            // A dead member's disk may read as intact, and its declaration need not have named it.
+            Sight::Read
+                if has_dead_disks && own.is_some_and(|own| own.has_other_marker_than(place)) =>
+            {
+                let fact = "its data directory has the marker of another disk than its last one";
+                Some(self.unread(Awaited::Identity, fact.to_owned()))
+            }
             Sight::Read | Sight::Decided => None,
             Sight::Pending => Some(self.being_read()),
             Sight::Failed(why) => {
@@ -154,8 +164,7 @@ impl DiskGuard {
                 Sight::Pending | Sight::Failed(_) => return unidentified.map_or(Ok(None), Err),
                 Sight::Decided => true,
                 Sight::Read => {
-                    report.class == DiskClass::Intact
-                        && !own.is_some_and(|own| own.has_other_ids_than(place))
+                    report.is_current && !own.is_some_and(|own| own.has_other_ids_than(place))
                 }
                 Sight::NoReader | Sight::Unchecked => is_marked_as_own == Some(true),
             };

@@ -88,6 +88,8 @@ pub(in crate::gate) struct DiskReport {
     /// Whether only a reader that may write can tell more.
     pub(in crate::gate) needs_opening: bool,
     pub(super) sight: Sight,
+    /// Whether it is intact, and has all that the member is known to have kept.
+    pub(super) is_current: bool,
 }
 
 impl DiskReport {
@@ -100,7 +102,11 @@ impl DiskReport {
             (fault, _) => fault,
         };
         let (has_mark, sight) = (known.mark.is_some(), Sight::of(known, disk));
-        Self { class: *class, start: *start, fact, has_mark, needs_opening: false, sight }
+        let kept = known.mark.as_ref().and_then(|mark| mark.data.flushed.or(mark.data.position));
+        let is_current =
+            *class == DiskClass::Intact && disk.as_ref().is_ok_and(|disk| disk.position >= kept);
+        let (class, start) = (*class, *start);
+        Self { class, start, fact, has_mark, needs_opening: false, sight, is_current }
     }
 
     /// Reports what is remembered of a disk that has no reading, for this reason. This call blocks.

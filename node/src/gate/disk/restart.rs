@@ -56,19 +56,15 @@ async fn judge_data(
     disk: &Result<Reading, DiskError>,
 ) -> Result<Option<DiskReport>, String> {
     let known = readings.known_data();
-    let mut class = known.classify(&readings.cluster, disk.as_ref().ok());
-    if !matches!(class, DiskClass::Intact | DiskClass::Unread) {
-        let is_stopped = adapters.remains.is_member_stopped().await;
-        if refuses_restart(&known, class, is_stopped) {
-            let fault = fault(class, &known, disk.as_ref().ok());
-            return Err(format!("{fault}; put its own data back, or follow `quorate status`"));
-        }
-        // The files of a running member may lag behind it.
-        if !is_stopped && known.finding.is_none() {
-            class = DiskClass::Intact;
-        }
+    let class = known.classify(&readings.cluster, disk.as_ref().ok());
+    let is_stopped = adapters.remains.is_member_stopped().await;
+    if refuses_restart(&known, class, is_stopped) {
+        let fault = fault(class, &known, disk.as_ref().ok());
+        return Err(format!("{fault}; put its own data back, or follow `quorate status`"));
     }
-    let report = DiskReport::of(&DiskCheck { class, start: known.start(), known }, disk);
+    let mut report = DiskReport::of(&DiskCheck { class, start: known.start(), known }, disk);
+    // The files of a running member may lag behind it.
+    report.is_current |= !is_stopped && report.start == Start::Allowed;
     let is_open = report.sight == Sight::Pending || matches!(disk, Err(DiskError::InUse(_)));
     Ok((!is_open).then_some(report))
 }
