@@ -270,6 +270,20 @@ async fn an_undo_is_dropped_once_another_agent_has_changed_its_target() {
     assert_eq!(undone(&action).await, 0, "for good");
 }
 
+#[tokio::test]
+async fn an_isolation_still_ends_after_another_kind_of_action_on_its_target() {
+    let (kind, target, params) = (Kind::IsolateMember, "member:n3", &["ttl-ms 60000"]);
+    let mut action = DecidedAction::of(Behaviour::Works, kind, target, &["n1"], params);
+    assert_eq!(outcome(action.execute().await), (Answer::Applied, Effect::Effective));
+    over(&mut action.world, 1, action.index, "n1");
+    let next = action.world.proposal(Kind::Restart, target, &["n2"], &[]);
+    let index = action.world.decide(&next, None);
+    action.at(Span::from_secs(60));
+    over(&mut action.world, 2, index, "n2");
+    action.believe();
+    assert_eq!((undone(&action).await, action.stage.target.count()), (1, 0));
+}
+
 /// An expired ban, then an unban that `executor` is ordered to execute.
 async fn banned_then_unbanned_by(executor: &str) -> (DecidedAction, LeafIndex) {
     let mut action = expired_ban().await;

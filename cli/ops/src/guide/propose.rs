@@ -7,7 +7,7 @@ use quorate_attest::preflight::{
     self, ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_PARAM, Extent, Loss,
 };
 use quorate_attest::proposal::{Param, Proposal};
-use quorate_attest::remediation::Class;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::shell;
 use quorate_attest::text::Statement;
 use quorate_node::adapters::carrier_of;
@@ -160,7 +160,7 @@ async fn open(
     if (submit.confirm.is_none() && review.is_none()) || checked.is_err() {
         show(&preflights, console);
     }
-    checked.map_err(|refusal| with_accepting_command(refusal, console))?;
+    checked.map_err(|refusal| with_accepting_command(refusal, &proposal, console))?;
     let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
     let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
@@ -255,7 +255,11 @@ fn for_real(typed: Vec<String>, is_approving: bool) -> String {
 }
 
 /// Adds the typed command with the `--accept-loss` that it lacks to a refusal for a loss.
-fn with_accepting_command(refusal: Failure, console: &dyn Console) -> Failure {
+fn with_accepting_command(refusal: Failure, proposal: &Proposal, console: &dyn Console) -> Failure {
+    // The option of an outer command is for its declaration, and not for its later steps.
+    if console.is_nested() && !Declaration::declares(proposal) {
+        return refusal;
+    }
     let needed = ["extent", "loss"].into_iter().find_map(|key| refusal.metadata.get(key));
     let (Some(needed), Some(help)) = (needed, &refusal.help) else { return refusal };
     let help = format!("{help}, as in: {}", accepting(console.typed_words(), needed));
@@ -321,7 +325,9 @@ async fn assess(
         }
         assessed => assessed?,
     };
-    if !submit.dry_run && !may_lose(proposal.kind) {
+    // A stalled chain must not wait for a dry run. The executor weighs the restart all the same.
+    let is_urgent = proposal.kind == Kind::ForceViewChange;
+    if !submit.dry_run && (is_urgent || !may_lose(proposal.kind)) {
         return Ok((proposal, DryRun::default(), assessed));
     }
     if Declaration::declares(&proposal) {

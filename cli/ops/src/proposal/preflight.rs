@@ -9,7 +9,7 @@ use quorate_attest::preflight::{
     self, AcceptedLoss, Extent, FALLEN_CHECK, Loss, Preflight, Purpose, REQUEST_CHECK,
 };
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::remediation::{Class, Kind, Touch};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_proto::client::{CallError, Route};
@@ -34,10 +34,9 @@ const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
 /// The next step after a refusal of unrelated data.
 pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which member holds the right data, or give --accept-loss unrelated";
 
-/// Returns whether the proposer of a `kind` asks the executors what it would lose. An abandon has none,
-/// and a chain that waits for a ban or a view change must not wait for an answer that is always "nothing".
+/// Returns whether the proposer of a `kind` first asks the executors, who may find a loss.
 pub(crate) fn may_lose(kind: Kind) -> bool {
-    !kind.changes_bans() && !matches!(kind, Kind::ForceViewChange | Kind::Abandon)
+    kind.touch() != Touch::Nothing || kind.class() == Class::Irreversible
 }
 
 /// The results of a dry run.
@@ -186,10 +185,15 @@ impl DryRun {
                     "choose a newer backup"
                 } else if Declaration::declares(proposal) {
                     "choose another survivor"
+                } else if proposal.kind.touch().only_stops_or_starts() {
+                    "keep the data as the preflight says"
                 } else {
                     "let another member catch up first"
                 };
-                let help = format!("{other}, or give --accept-loss {loss}");
+                let mut help = format!("{other}, or give --accept-loss {loss}");
+                if matches!(proposal.kind.touch(), Touch::Stop | Touch::Restart) && loss.known > 0 {
+                    help += " (`any`, if the member still takes writes)";
+                }
                 return Err(refused(statement, &failure.to_string()).with("loss", loss).help(help));
             }
         }

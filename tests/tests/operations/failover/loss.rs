@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use super::site::Site;
 
 const SWITCHOVER: &str = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
+const WOULD_BE_REFUSED: &str = "an automatic failover would be refused";
 
 /// The primary's agent still reports, so a failover begins only after 60 s.
 fn cut_off_standbys(site: &Site) {
@@ -44,6 +45,7 @@ fn an_archiver_of_wal_confirms_no_commit() {
 fn a_set_with_a_wildcard_fails_over_unattended_while_commits_wait() {
     let site = Site::start();
     (0..3).for_each(|at| site.set(at, "synchronous_standby_names", "ANY 1 (*)"));
+    allow_failover_loss(&site);
     let client = site.client();
     cut_off_standbys(&site);
     site.effective("failover");
@@ -104,7 +106,7 @@ fn a_known_loss_promotes_nobody_until_it_is_accepted() {
     let loss =
         shown.split("--accept-loss ").nth(1).and_then(|it| it.split([',', ' ', '\n']).next());
     let loss: u64 = loss.and_then(|it| it.parse().ok()).unwrap_or_else(|| panic!("{shown}"));
-    site.decide(&format!("failover {SWITCHOVER} --param to=n2 --accept-loss {loss}"), &[]);
+    site.decide(&format!("failover {SWITCHOVER} --param to=n2 --accept-loss {loss}"), &["ben"]);
     let shown = site.effective("failover");
     assert!(shown.contains(&format!("data loss {loss}")), "{shown}");
     assert_eq!(site.sql(1, "SELECT count(*) FROM t"), "0");
@@ -125,16 +127,53 @@ fn a_known_loss_promotes_nobody_until_it_is_accepted() {
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
 fn an_asynchronous_cluster_fails_over_unattended_and_calls_the_loss_unknown() {
+    let site = asynchronous_site();
+    allow_failover_loss(&site);
+    assert!(!site.quorate("doctor").1.contains(WOULD_BE_REFUSED));
+    site.lose_host(0);
+    let shown = site.effective("failover");
+    assert!(shown.contains("data loss unknown"), "{shown}");
+    assert_eq!(site.hosts().write(&[1, 2], "SELECT count(*) FROM t").as_deref(), Some("1"));
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn without_the_charters_line_an_asynchronous_cluster_waits_for_two_operators() {
+    let site = asynchronous_site();
+    let doctor = site.quorate("doctor").1;
+    assert!(doctor.contains(WOULD_BE_REFUSED) && doctor.contains("failover-loss"), "{doctor}");
+    site.lose_host(0);
+    site.wait("automation is refused", || site.newest("failover").contains("--accept-loss"));
+    assert_eq!(site.read("n1.power"), "on");
+    assert_eq!(site.hosts().write(&[1, 2], "SELECT 1"), None);
+
+    // The command is the manual's, which names no loss.
+    site.decide("failover member:n1 --param gate=closed", &["ben"]);
+    let shown = site.effective("failover");
+    assert!(shown.contains("accepted data loss: unknown"), "{shown}");
+    assert_eq!(site.hosts().write(&[1, 2], "SELECT count(*) FROM t").as_deref(), Some("1"));
+}
+
+/// Starts a cluster whose primary waits for no standby, with one row that they all have.
+fn asynchronous_site() -> Site {
     let site = Site::start();
+    assert!(!site.quorate("doctor").1.contains(WOULD_BE_REFUSED));
     site.set(0, "synchronous_standby_names", "");
     site.sql(0, "INSERT INTO t VALUES (1)");
     site.wait("n2 has the row", || site.sql(1, "SELECT count(*) FROM t") == "1");
     // An agent reports its reading every 5 s.
     std::thread::sleep(std::time::Duration::from_secs(8));
-    site.lose_host(0);
-    let shown = site.effective("failover");
-    assert!(shown.contains("data loss unknown"), "{shown}");
-    assert_eq!(site.hosts().write(&[1, 2], "SELECT count(*) FROM t").as_deref(), Some("1"));
+    site
+}
+
+fn allow_failover_loss(site: &Site) {
+    let key = |name| site.guarded.deployment.path(&format!("operators/{name}/key.pem"));
+    let (is_done, said) = site.quorate(&format!(
+        "charter set db/failover-loss=unknown --key {} --key {} --confirm=example.org/pg",
+        key("ana").display(),
+        key("ben").display()
+    ));
+    assert!(is_done, "{said}");
 }
 
 #[test]
