@@ -1,5 +1,6 @@
 //! Real etcd: a member's status and data, and a client that writes continuously.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -83,6 +84,14 @@ pub async fn held(url: &str, revision: Option<i64>) -> Option<KeyspaceSummary> {
     let keys = KvClient::new(channel.clone()).range(all).await.ok()?.into_inner().count;
     let hash = MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await.ok()?;
     Some(KeyspaceSummary { revision, keys, hash: hash.into_inner().hash })
+}
+
+/// Reads a member's local keys with their values.
+pub async fn entries(url: &str) -> Option<BTreeSet<(Vec<u8>, Vec<u8>)>> {
+    let all =
+        RangeRequest { key: vec![0], range_end: vec![0], serializable: true, ..Default::default() };
+    let found = KvClient::new(channel(url).await?).range(all).await.ok()?.into_inner();
+    Some(found.kvs.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
 /// Writes one key; whether it was acknowledged.

@@ -1,6 +1,6 @@
 //! A guarded etcd under load, with operators at the command line and a stopwatch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::Output;
 use std::time::{Duration, Instant};
 
@@ -80,6 +80,13 @@ impl Stage {
         let url = self.url(name);
         let what = format!("{name} says what it holds");
         wait::until(&what, WITHIN, async || etcd::held(&url, revision).await).await
+    }
+
+    /// Reads a member's keys with their values.
+    pub async fn entries(&self, name: &str) -> BTreeSet<(Vec<u8>, Vec<u8>)> {
+        let url = self.url(name);
+        wait::until(&format!("{name} lists its keys"), WITHIN, async || etcd::entries(&url).await)
+            .await
     }
 
     /// Waits until the coordinators see none of these members in a healthy state.

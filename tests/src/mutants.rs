@@ -678,6 +678,8 @@ pub const ALL: &[Mutant] = &[
         "a machine that may only be suspended counts as fenced"),
     mutant("demotion-keeps-no-copy", "last-copy", "demotion",
         "a former primary is rewound without a copy of its data"),
+    mutant("revisions-are-reused", "honest-outcome", "revisions",
+        "a survivor gives the revisions of lost writes to new ones"),
     mutant("unchecked-backup-is-verified", "honest-outcome", "unchecked-backup",
         "a backup counts as verified although nothing has checked its contents"),
     mutant("unconfirmed-device-fences", "one-writer", "slow-device",

@@ -87,7 +87,7 @@ pub(crate) struct Args {
     /// The most data that may be lost: N, unknown, N+unknown, unrelated or any [default: the loss that is shown]
     #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
     accept_loss: Option<AcceptedLoss>,
-    /// A parameter of the declaration, such as bump-revision=N for clients like Kubernetes
+    /// A parameter of the declaration, such as work-ms=N
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param)]
     params: Vec<Param>,
     /// Approve new hosts by the lines that they print, or by the fingerprints of lines that another

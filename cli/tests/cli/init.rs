@@ -43,6 +43,23 @@ fn etcd_gets_a_gated_command_an_adapter_playbooks_and_a_recovery_time() {
 }
 
 #[test]
+fn a_generated_etcd_is_open_to_the_network_only_at_given_addresses_and_with_a_warning() {
+    for (members, listens, is_open) in [
+        ("n1,n2,n3", "https://0.0.0.0:2379", false),
+        ("n1=localhost:9001,n2=localhost:9002,n3=localhost:9003", "http://127.0.0.1:9002", false),
+        ("n1=10.0.0.1:2379,n2=10.0.0.2:2379,n3=10.0.0.3:2379", "http://10.0.0.2:2379", true),
+    ] {
+        let (said, config) = configured("etcd", &["--members", members]);
+        let command = command_of(&config);
+        assert!(command.contains(&format!("--listen-client-urls={listens} ")), "{command}");
+        for flag in [" --client-cert-auth=true", " --peer-client-cert-auth=true"] {
+            assert_eq!(command.contains(flag), listens.starts_with("https"), "{command}");
+        }
+        assert_eq!(said["warnings"].to_string().contains("--make-certificates"), is_open, "{said}");
+    }
+}
+
+#[test]
 fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_keeps_them() {
     let device =
         "--fence-agent /usr/sbin/fence_dummy --fence-option plug={member} --fence-option n3:plug=7";

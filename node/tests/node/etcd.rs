@@ -52,6 +52,8 @@ struct StandIn {
     lost: Arc<AtomicI64>,
     /// Whether a status waits for ever, as it does behind a locked store.
     is_blocked: bool,
+    /// Whether a status needs a login, as it does from etcd 3.5.28 on.
+    needs_login: bool,
 }
 
 fn header() -> Option<pb::ResponseHeader> {
@@ -124,11 +126,14 @@ impl Maintenance for StandIn {
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> RpcResult<pb::StatusResponse> {
-        if self.is_blocked {
+        if self.is_blocked || self.needs_login {
             if self.believes == ClusterView::NoLeader
                 && request.metadata().contains_key("hasleader")
             {
                 return Err(Status::unavailable("etcdserver: no leader"));
+            }
+            if self.needs_login {
+                return Err(Status::unauthenticated("etcdserver: invalid auth token"));
             }
             std::future::pending::<()>().await;
         }
@@ -266,6 +271,28 @@ async fn a_blocked_store_is_fatal_only_with_peers_and_an_idle_disk() {
     std::fs::write(snap.join("db.tmp.1"), [0_u8]).expect("a file");
     for _ in 0..2 {
         assert_eq!(cause(&adapter).await, "defragmenting");
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_denies_its_status_without_a_quorum_is_read_from_its_store() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let snap = dir.path().join("member/snap");
+    std::fs::create_dir_all(&snap).expect("a folder");
+    std::fs::write(snap.join("db"), include_bytes!("../fixtures/etcd/killed.db")).expect("a store");
+    for (believes, expected) in
+        [(ClusterView::NoLeader, Some((Some(4), Some(false)))), (ClusterView::Leads, None)]
+    {
+        let address = serve(StandIn { believes, needs_login: true, ..StandIn::default() }).await;
+        let config = EtcdConfig {
+            url: format!("http://{address}"),
+            data_dir: dir.path().to_owned(),
+            forensic_dir: "/nonexistent/forensic".into(),
+            peers: BTreeMap::new(),
+        };
+        let adapter = EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter");
+        let reading = adapter.roles().reader.expect("a reader").read_running(SOON).await;
+        assert_eq!(reading.ok().map(|it| (it.position, it.serving)), expected);
     }
 }
 

@@ -70,6 +70,7 @@ mod repeated_restart;
 mod replacement;
 mod restarts_on_data;
 mod restored;
+mod revisions;
 mod rolled_back;
 mod second_choice;
 mod settled_writers;
@@ -200,6 +201,7 @@ pub const ALL: &[Scene] = &[
     scene("fence-program", "fence programs deny a fence, or fail in several ways", checks::fence_program),
     scene("has-data", "a check that was wrong about a running member finds no data", checks::has_data),
     scene("etcd-disks", "an etcd is killed, wiped, or restored under its cluster id", readers::etcd_disks),
+    scene("revisions", "an etcd that has lost writes starts alone", revisions::play),
     scene("listed-files", "a stopped member's log is replaced, added or deleted", readers::listed_files),
     scene("signing-state", "a validator's signing state is reset before a restart", readers::signing_state),
     scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),

@@ -169,7 +169,7 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     assert_eq!(declaration["acceptedLoss"], "9+unknown");
     assert_eq!(declaration["approvedBy"], json!([]));
     assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate recover sign "));
-    assert!(declaration["warnings"].to_string().contains("Kubernetes"), "{view}");
+    assert_eq!(declaration["warnings"], json!([]));
     let bumped = &replan(&["--param", "bump-revision=1000"])["declarations"][0];
     assert!(bumped["params"].to_string().contains("bump-revision 1000"), "{bumped}");
     assert_eq!(bumped["warnings"], json!([]));

@@ -27,6 +27,7 @@ use prost::Message as _;
 use quorate_attest::mutant;
 use quorate_platform::file;
 use quorate_proto::foreign::etcd::StoredKeyValue;
+use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::fault::newest_snapshot;
@@ -117,6 +118,24 @@ impl Raise {
 }
 
 impl EtcdAdapter {
+    /// Checks that the agent can leave a request, and that the gate can follow a private start of `launch`.
+    pub(super) async fn can_raise(&self, launch: &Launch) -> Result<String, String> {
+        private_start(launch).map_err(|why| why.to_string())?;
+        let (member, log) = (self.copies.data_dir.join("member"), self.wal_dir().await);
+        access(&member, Access::WRITE_OK).map_err(|why| {
+            let next = "check its owner, and ReadWritePaths= in the agent's unit";
+            format!("the agent cannot write {}: {why}; {next}", member.display())
+        })?;
+        if wal::member_id(&log).is_none() {
+            return Err(format!(
+                "{} holds no log that the agent can read; give wal-dir in the start command, and \
+                 mount it into a container under the same path",
+                log.display()
+            ));
+        }
+        Ok("the gate raises the revision before etcd serves".to_owned())
+    }
+
     /// Chooses the raise for data at the revision `from`.
     pub(super) async fn choose_raise(&self, from: i64, least: i64) -> Raise {
         let cluster = self.lineage.agent.cluster_readings().await.ok();
@@ -127,8 +146,8 @@ impl EtcdAdapter {
     }
 }
 
-/// Returns `launch` with a snapshot after every second entry, and with a client port that nobody knows.
-pub(super) fn private_start(launch: &Launch) -> Result<Launch, LaunchError> {
+/// Returns `launch` with a snapshot after every second entry, and with a client port on loopback that no client knows.
+fn private_start(launch: &Launch) -> Result<Launch, LaunchError> {
     let settings = EtcdSettings::read(launch)?;
     // The member's own scheme keeps its check of client certificates.
     let is_tls = settings.get("listen-client-urls").is_some_and(|urls| urls.contains("https://"));

@@ -54,7 +54,8 @@ impl EtcdAdapter {
             return Err(format!("etcd serves revision {revision}, but its disk held {kept}"));
         }
         match self.own.write_and_read("quorate/verify/rehearsal", "written", ASK).await {
-            Ok(true) => Ok(revision),
+            // The revision that it serves was raised.
+            Ok(true) => Ok(kept),
             Ok(false) => Err("the test write was not read back".to_owned()),
             Err(failed) => Err(format!("the test write failed: {failed}")),
         }

@@ -11,7 +11,7 @@ use super::client::{CallFailed, Contact};
 use super::measure::MemberState;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{Scan, Summary};
-use super::{EtcdAdapter, Liveness, raise};
+use super::{EtcdAdapter, Liveness};
 use crate::action::{ConditionResult, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::launch::Launch;
 use crate::member::forensic;
@@ -94,8 +94,7 @@ impl EtcdAdapter {
         ]);
         preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
         if declared.raise.is_some() && self.checks_command {
-            let can = raise::private_start(&launch).map_err(|why| why.to_string());
-            let can = can.map(|_| "the gate raises the revision before etcd serves".to_owned());
+            let can = self.can_raise(&launch).await;
             preflight.preconditions.push(Precondition::of("bump-revision", can));
         }
         Ok(Examination { witness: measured.witness(), preflight })

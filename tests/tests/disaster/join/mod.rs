@@ -48,6 +48,12 @@ fn an_etcd_host_is_replaced_at_a_new_address_and_a_member_is_added() {
 }
 
 #[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_generated_etcd_asks_for_certificates_and_a_new_host_gets_one() {
+    run("certificates");
+}
+
+#[test]
 #[ignore = "half a minute"]
 fn a_second_cluster_is_added() {
     run("cluster");

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A survivor that lagged reuses revisions, so a backup from before its declaration looks newer than it is.
+# A backup from before a declaration has writes that the survivor lacked, and lacks the raise of its revision.
 
 revision() { etcd_at "$1" get first -w json | jq .header.revision; }
 hold() { local n; for n; do quorate agent hold --config "$(config "$n")" --reason test --wait; done; }
@@ -33,9 +33,10 @@ eventually propose rejoin member:n2
 says effective decide
 holds_all 2
 NOW=$(revision 2)
-[ "$NOW" -lt $((FORK + LOST)) ]
+RAISED=$(etcd_at 2 endpoint hashkv -w json | jq '.[0].HashKV.compact_revision + 1')
+[ $((NOW - RAISED)) -lt "$LOST" ]
 eventually reported "$NOW" 2
 hold 1 2
-eventually refused "give --accept-loss $((NOW - FORK))" confirmed quorate proposal create declare-dead \
+eventually refused "give --accept-loss $((NOW - RAISED))" confirmed quorate proposal create declare-dead \
     --survivor n2 --dead n1=stop --dead n3=stop --param "backup=$BACKUP" --accept-loss 0 --reason test
 echo passed

@@ -15,7 +15,6 @@ chmod +x wrapper
 sed -i "0,/\"etcd\",/ s||\"$PWD/wrapper\",|" prod/agent-n2/etcd.toml
 start_etcd
 write 1 before
-eventually finds n1 warning 'wal1.*bump its revision'
 eventually finds n2 warning wrapper
 eventually finds n2 failed 'writes its log in .*wal2'
 

@@ -65,6 +65,12 @@ fn the_loss_of_a_backup_from_before_a_declaration_counts_from_the_fork() {
 }
 
 #[test]
+#[ignore = "five minutes; needs etcd and etcdctl"]
+fn no_revision_is_used_again_after_a_declaration_or_a_restore() {
+    run("etcd_revisions", "");
+}
+
+#[test]
 #[ignore = "a minute; needs etcd and etcdctl"]
 fn an_etcd_backup_is_restored_on_a_member_with_a_separate_log() {
     run("etcd_wal_dir", "");

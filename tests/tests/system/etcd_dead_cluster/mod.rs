@@ -93,7 +93,7 @@ impl Run {
         self.reached(Step::Lost, "two members lost").await;
         self.stage.suspected(&["n2", "n3"]).await;
         self.reached(Step::Suspected, "suspected").await;
-        let before = self.stage.held("n1", None).await;
+        let before = self.stage.entries("n1").await;
 
         let mut declare = match self.how {
             DeathProof::Attested => self.stage.declaration("n1", &["n2", "n3"]),
@@ -121,8 +121,11 @@ impl Run {
         self.stage.load.goes_on(5, WITHIN).await;
         self.stage.note("load goes on");
 
-        let after = self.stage.held("n1", Some(before.revision)).await;
-        assert_eq!(after, before, "every key that was there before is there");
+        let after = self.stage.entries("n1").await;
+        assert!(
+            !before.is_empty() && before.is_subset(&after),
+            "every key that was there before is there"
+        );
         self.stage.join("n4", "n1", &["n1", "n4"]).await;
         self.reached(Step::FirstJoined, "first fresh member").await;
         self.stage.join("n5", "n1", &["n1", "n4", "n5"]).await;
@@ -152,10 +155,10 @@ impl Run {
             Measure::Value(value) => value.parse::<i64>().expect("a number"),
             none @ (Measure::Absent | Measure::Unreachable) => panic!("{name}: {none}"),
         };
-        let held = self.stage.held("n5", Some(number("revision"))).await;
-        assert_eq!((held.keys, i64::from(held.hash)), (number("keys"), number("hash")));
+        // The witness's own revision is compacted, because the declaration has raised it.
         let newest = self.stage.held("n5", None).await;
-        assert!(newest.revision >= number("revision"), "{newest:?}");
+        assert!(newest.revision > number("revision") && newest.keys > number("keys"), "{newest:?}");
+        assert_eq!(self.stage.held("n1", Some(newest.revision)).await, newest);
     }
 }
 

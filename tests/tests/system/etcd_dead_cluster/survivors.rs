@@ -146,17 +146,10 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
     lose_power(&mut stage).await;
     stage.deployment.start_member("n1");
     stage.deployment.member_answers("n1", WITHIN).await;
-    let can_bump = ["etcdutl", "etcdctl"].iter().any(|program| {
-        let help = Command::new(program).args(["snapshot", "restore", "--help"]).output();
-        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--bump-revision"))
-    });
-    if !can_bump {
-        eprintln!("etcd_dead_cluster: the revision bump is LEFT OUT, this etcd has none");
-    }
-    recover(&stage, if can_bump { &["--param", "bump-revision=1000000"] } else { &[] }).await;
+    recover(&stage, &[]).await;
     let found = until_ok(&url, &[&login[..], &["get", "logged", "-w", "json"]].concat()).await;
     let found: serde_json::Value = serde_json::from_str(&found).expect("JSON");
-    assert_eq!(found["header"]["revision"].as_i64() > Some(1_000_000), can_bump, "{found}");
+    assert!(found["header"]["revision"].as_i64() > Some(1_000_000), "{found}");
     assert_eq!(keys(&url, &login).await, KEYS);
     until_ok(&url, &[&login[..], &["put", "after", "x"]].concat()).await;
     assert_eq!(

@@ -50,8 +50,8 @@ fn a_founder_survives_the_members_that_were_added_one_by_one() {
 }
 
 #[test]
-#[ignore = "three minutes; needs etcd and etcdctl, best with an etcdutl that bumps revisions"]
-fn a_plan_bumps_the_revision_or_is_made_again_without() {
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn a_plan_raises_the_revision_by_the_given_distance() {
     run("bump");
 }
 
