@@ -98,15 +98,19 @@ impl Fence {
     }
 
     /// Asks the device of `member`. If the member runs, the answer confirms or contradicts the device.
-    /// An "off" from which the host could resume without a boot is an error.
-    pub(super) async fn power(&self, member: &MemberId) -> Result<Power, String> {
+    pub(super) async fn status(&self, member: &MemberId) -> Result<Power, String> {
         // This comes first, because the "off" of a slow device may precede the host's boot.
         let has_answered = self.agent.answers(member);
-        let device = self.device(member)?;
-        let power = device.status().await?;
+        let power = self.device(member)?.status().await?;
         if has_answered {
             self.compare(member, power).await?;
         }
+        Ok(power)
+    }
+
+    /// Like [`Self::status`], but an "off" from which the host could resume without a boot is an error.
+    pub(super) async fn power(&self, member: &MemberId) -> Result<Power, String> {
+        let (power, device) = (self.status(member).await?, self.device(member)?);
         if power == Power::Off && device.may_resume() {
             return Err(format!(
                 "{} reports {member} as off, but says that of a suspended machine too, and this \

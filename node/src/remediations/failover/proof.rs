@@ -34,12 +34,14 @@ impl PowerProofs {
     /// Checks that the device of `member` answers, counts, and does not report a running member as off.
     pub(crate) async fn check(&self, member: &MemberId) -> Result<String, String> {
         let device = self.0.device(member)?;
-        let power = self.0.power(member).await?;
+        let power = self.0.status(member).await?;
         if power == Power::Off {
             self.0.is_gone(member).await?;
         }
         self.0.check_confirmed(member)?;
-        Ok(format!("{} reports {member} as {power}", device.name()))
+        let unless = "; its off fences only a machine that this agent has switched off";
+        let unless = if device.may_resume() { unless } else { "" };
+        Ok(format!("{} reports {member} as {power}{unless}", device.name()))
     }
 
     /// Compares the device with `member` if that runs, and a test is due.
