@@ -368,11 +368,11 @@ impl Gate {
         let readmission = self.readmission(&view);
         if start == Start::Ordinary {
             let report = self.disk.read(has_agent);
+            let disk = (&place, view.history().and_then(|log| log.cluster(&self.who.cluster)));
             if report.needs_opening {
                 return Ok(None);
             }
-            warnings
-                .extend(self.disk.judge(report, (&place, readmission), || self.is_slot_taken())?);
+            warnings.extend(self.disk.judge(report, disk, || self.is_slot_taken())?);
             self.start_loses_nothing(has_agent)?;
         }
         match place.mark(readmission) {
