@@ -1,6 +1,9 @@
 //! The board without a browser: who may read it, its headers, and bad requests.
 
+use std::os::unix::process::CommandExt as _;
+
 use quorate_harness::board::Board;
+use quorate_harness::process::isolated;
 use quorate_tests::deployment::Options;
 use quorate_tests::wait;
 use reqwest::RequestBuilder;
@@ -124,4 +127,18 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         assert_has(&String::from_utf8_lossy(&output.stderr), &[words]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root and curl"]
+async fn another_user_of_the_host_reads_the_board_only_if_it_is_admitted() {
+    let site = Site::start(Options::of(3)).await;
+    let read_as_nobody = |board: &Board| {
+        let mut curl = isolated("curl");
+        curl.args(["-qs", "--noproxy", "*", &board.url("/help")]).current_dir("/").uid(65534);
+        String::from_utf8_lossy(&curl.output().expect("curl runs").stdout).into_owned()
+    };
+    let refusal = read_as_nobody(&site.board(&[]));
+    assert!(refusal.contains("--allow-uid 65534") && !refusal.contains("Badges"), "{refusal}");
+    assert_has(&read_as_nobody(&site.board(&["--allow-uid", "65534"])), &["Badges"]);
 }
