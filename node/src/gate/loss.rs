@@ -126,8 +126,8 @@ pub(crate) async fn ask_in_agent(
         return Ok(None);
     }
     let fetched = timeout(FETCH_MAX, readings.fetch(history)).await.ok().and_then(Result::ok);
-    let mut all = fetched.unwrap_or_else(|| readings.own_only(history));
-    let known = (&mut all, &readings.names(history));
+    let all = fetched.unwrap_or_else(|| readings.own_only(history));
+    let known = (&all, &readings.names(history));
     let forecast =
         Forecast::of_unsaved((touch, own), &unsaved, known, |all| readings.drop_given_up(all));
     let is_accepted = |it: &Forecast| {
@@ -157,9 +157,9 @@ pub(super) fn check(
             return Ok(None);
         };
         let (charter, Config { cluster, member, name, .. }) = (charter(), config);
-        let mut all = memory.alone(&charter, name, now);
+        let all = memory.alone(&charter, name, now);
         let names = (charter.origin, cluster.clone(), name.clone());
-        let forecast = Forecast::of_unsaved((touch, member), &unsaved, (&mut all, &names), |_| {});
+        let forecast = Forecast::of_unsaved((touch, member), &unsaved, (&all, &names), |_| {});
         Ok(forecast.map(|it| HeldBack::new((cluster, member), &it, unsaved)))
     };
     match as_owner(config, &["--loss", touch.as_str()], here) {

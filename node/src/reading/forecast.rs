@@ -51,8 +51,8 @@ impl Forecast {
         Self { kept, loss, extent, has_fallen, is_provisional: false, one_writer: None }
     }
 
-    /// Weighs the action that `measured` describes; `None` if it can lose nothing. The adapter's and the
-    /// reader's own readings are added to `all`.
+    /// Weighs the action that `measured` describes; `None` if it can lose nothing. The adapter's own
+    /// readings are added to `all`.
     pub(crate) fn of(
         (touch, action, own): (Touch, &Action, &MemberId),
         (measured, unsaved): (&Preflight, Option<&Unsaved>),
@@ -69,7 +69,7 @@ impl Forecast {
             return Some(forecast).filter(|it| it.loss != Loss::NONE);
         }
         if !touch.changes_data() {
-            return Self::of_unsaved((touch, own), unsaved?, (all, &names), |counted| {
+            return Self::of_unsaved((touch, own), unsaved?, (&*all, &names), |counted| {
                 readings.drop_given_up(counted);
             });
         }
@@ -108,12 +108,12 @@ impl Forecast {
         Some(Self { is_provisional, one_writer, ..forecast })
     }
 
-    /// Weighs a stop or a start of `own`; `None` if it loses nothing. The reader's own readings are added
-    /// to `all`, of which `drop_given_up` keeps those that count.
+    /// Weighs a stop or a start of `own`; `None` if it loses nothing. `drop_given_up` keeps the readings
+    /// that count.
     pub(crate) fn of_unsaved(
         (touch, own): (Touch, &MemberId),
         unsaved: &Unsaved,
-        (all, names): (&mut ClusterReadings, &Names),
+        (all, names): (&ClusterReadings, &Names),
         drop_given_up: impl FnOnce(&mut ClusterReadings),
     ) -> Option<Self> {
         let change = match (touch, unsaved.is_running) {
@@ -122,8 +122,8 @@ impl Forecast {
             (Touch::Start | Touch::Restart, false) => Change::Start,
             _ => return None,
         };
-        add_readings(all, names, &unsaved.others);
         let mut counted = all.clone();
+        add_readings(&mut counted, names, &unsaved.others);
         let held = unsaved.held.iter().map(|held| (own.clone(), held.clone()));
         add_readings(&mut counted, names, &held.collect());
         drop_given_up(&mut counted);

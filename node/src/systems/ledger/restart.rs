@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::reading::Reading;
+use quorate_attest::reading::{Reading, Role};
 use quorate_attest::shell;
 use quorate_platform::blocking;
 
@@ -68,13 +68,19 @@ impl LedgerAdapter {
         // A stopped node on data is taken to hold what the leader does.
         let leader = now.leader().map(|(_, says)| says).filter(|_| self.directory.is_some());
         let held = own.or(leader).map(|says| Reading::at(Some(says.position())));
+        let copies = now.live().filter(|(node, _)| node.member != self.member);
+        let others = copies.filter_map(|(node, says)| {
+            let position = says.emptied().is_none().then(|| says.position());
+            let reading = Reading { role: Some(Role::Follower), ..Reading::at(position) };
+            Some((node.member.parse().ok()?, reading))
+        });
         Some(Unsaved {
+            others: others.collect(),
             kept: Reading::at(Some(0)),
             is_running: own.is_some(),
             held,
             cause: "version A empties its state at every start and never replays it".to_owned(),
             cure: rejoin,
-            ..Unsaved::default()
         })
     }
 

@@ -33,16 +33,19 @@ impl Reader {
         if !is_running && role != Some(Role::Writer) {
             return None;
         }
+        let peers = self.ask_peers(deadline / 2).await.into_iter();
+        let others = BTreeMap::from_iter(peers.map(|(member, _, info)| (member, reading(&info))));
+        let has_replicas = others.values().any(|it| it.role == Some(Role::Follower));
         let (kept, cause) = match self.files().await {
-            Some((_, directory)) if !is_running => self.stopped(settings, directory).await?,
+            Some((_, directory)) if !is_running => {
+                self.stopped((settings, directory), has_replicas).await?
+            }
             None if !is_running => return None,
             Some(_) | None => {
                 let kept = self.read_stopped(None).await.unwrap_or_default();
                 (kept, "a stop would not save its newest writes".to_owned())
             }
         };
-        let peers = self.ask_peers(deadline / 2).await.into_iter();
-        let others = BTreeMap::from_iter(peers.map(|(member, _, info)| (member, reading(&info))));
         let cure = match &info {
             Some(_) => "let it save when it stops, with `CONFIG SET save '3600 1'`".to_owned(),
             None => promotion(&others),
@@ -59,7 +62,11 @@ impl Reader {
     }
 
     /// Reads a stopped primary's files, with the reason why they may lack writes.
-    async fn stopped(&self, settings: Settings, directory: PathBuf) -> Option<(Reading, String)> {
+    async fn stopped(
+        &self,
+        (settings, directory): (Settings, PathBuf),
+        has_replicas: bool,
+    ) -> Option<(Reading, String)> {
         let Some(name) = settings.snapshot() else {
             let footprint = self.footprint.clone();
             let read = blocking::run(move || {
@@ -76,14 +83,17 @@ impl Reader {
             Ok(kept) => kept,
             Err(why) => return Some((Reading::default(), why.to_string())),
         };
-        // Redis omits the offset if no replica has connected since its start. A file that it saved after
-        // its last reading is then the one of its shutdown.
+        // Redis omits the offset if no replica has connected since its start. While none runs, a file
+        // that it saved after its last reading is taken for the one of its shutdown.
         let (path, state) = (directory.join(name), self.state.clone());
         let is_final = move || {
             let read = saved::guarded_mark(&state)?.read?;
             Some(snapshot::saved_at(&path)? >= read.get() / 1_000)
         };
-        if kept.position.is_none() && blocking::run(is_final).await.ok().flatten() == Some(true) {
+        if kept.position.is_none()
+            && !has_replicas
+            && blocking::run(is_final).await.ok().flatten() == Some(true)
+        {
             return None;
         }
         Some((
