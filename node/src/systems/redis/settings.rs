@@ -74,10 +74,10 @@ impl Settings {
         self.is_on("cluster-enabled") || self.0.contains_key("sentinel")
     }
 
-    /// Returns the data directory, unless that is the working directory or one in a container.
+    /// Returns the data directory, unless that is an unknown working directory or one in a container.
     pub(super) fn directory(&self, launch: &Launch) -> Option<PathBuf> {
-        let named = self.0.get("dir").filter(|_| launch.container().is_none())?;
-        Some(launch.path(Path::new(named)))
+        let path = launch.path(Path::new(self.get("dir").unwrap_or_default()));
+        Some(path).filter(|path| !path.as_os_str().is_empty() && launch.container().is_none())
     }
 
     /// Returns the name of the snapshot that a start loads; `None` if it loads an append-only file.
