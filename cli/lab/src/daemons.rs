@@ -1,5 +1,6 @@
 //! The coordinator and the agent of a host, run as their systemd units would run them.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::File;
 use std::io;
@@ -189,9 +190,9 @@ impl Site {
         self.stop_daemon(host, Daemon::Agent)
     }
 
-    /// Returns whether any agent is disabled.
-    pub(crate) fn lacks_agents(&self) -> bool {
-        !self.agentless.blocking_lock().is_empty()
+    /// Lists the hosts whose agents are disabled.
+    pub(crate) fn agentless(&self) -> BTreeSet<Host> {
+        self.agentless.blocking_lock().clone()
     }
 
     /// Returns whether a host that is on cannot reach the workstation.

@@ -192,6 +192,12 @@ impl Subject {
         settings.get("alone").and_then(|it| it.get("cold_start")?.as_bool()) == Some(true)
     }
 
+    /// Returns whether a member that is shut out is marked in its data.
+    pub(crate) fn marks_data(&self) -> bool {
+        let Source::File(_, settings) = &self.source else { return true };
+        settings.contains_key("shut_out_file")
+    }
+
     /// Returns whether one member founds the cluster, by `quorate system start`.
     pub(super) fn has_founder(&self) -> bool {
         matches!(&self.source, Source::File(_, settings) if settings.contains_key("first"))

@@ -33,7 +33,7 @@ impl Traits {
             members_max: if subject.allows_five_members() { 5 } else { 3 },
             has_foreign_data: subject.has_foreign_data(),
             has_async: subject.events().iter().any(|it| it.name == ASYNC_EVENT),
-            marks_data: subject.file().is_none(),
+            marks_data: subject.marks_data(),
             stops_older_majority: subject.file().is_none() || subject.needs_cold_start(),
         }
     }

@@ -246,15 +246,16 @@ impl<'a> Testbed<'a> {
         let page = serde_json::from_str::<Page>(&output.stdout);
         let page = page.map_err(|why| format!("unreadable status: {why}"))?;
         if let Some(verdict) = page.verdict() {
-            let (running, members) = (self.running(), self.members().into_iter());
-            let mut stopped =
-                members.filter(|(name, it)| !running.contains(it) && !page.bars(name));
+            let (mut seen, agentless) = (self.running(), self.lab.agentless());
+            seen.retain(|host| !agentless.contains(host));
+            let mut stopped = self.members().into_iter();
+            let stopped = stopped.find(|(name, host)| !seen.contains(host) && !page.bars(name));
             let sighting = Sighting {
                 at: now_ms(),
                 state: verdict.state(),
                 summary: verdict.summary.clone(),
-                stopped: stopped.next().map(|(name, _)| name),
-                is_blind: self.lab.lacks_agents() || self.lab.is_partitioned(),
+                stopped: stopped.map(|(name, _)| name),
+                is_blind: !agentless.is_empty() || self.lab.is_partitioned(),
             };
             self.sightings.blocking_lock().push(sighting);
         }

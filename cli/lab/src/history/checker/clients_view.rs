@@ -19,7 +19,7 @@ pub(in super::super) struct Sighting {
     pub at: u64,
     pub state: ServiceState,
     pub summary: String,
-    /// A member that should run, and has no process.
+    /// A member that should run, and lacks its process or its agent.
     pub stopped: Option<&'static str>,
     /// Whether the test hides a host from the coordinators, or has stopped its agent.
     pub is_blind: bool,
@@ -59,7 +59,7 @@ fn contradiction(window: &[Sighting], attempts: &[Write]) -> Option<String> {
         ServiceState::Serving => {
             let member =
                 last.stopped.filter(|_| window.iter().all(|it| it.stopped == last.stopped));
-            member.map(|member| format!("{member} did not run"))
+            member.map(|member| format!("{member} or its agent did not run"))
         }
         ServiceState::NotServing if !window.iter().any(|it| it.is_blind) => {
             let mut times = Vec::from_iter(acknowledged.iter().map(|it| it.ended_ms));
