@@ -66,6 +66,7 @@ fn an_adopted_cluster_fails_over_and_rejoins_with_its_own_files_and_no_password_
     let doctor = site.quorate("doctor").1;
     assert!(doctor.contains("synchronous_standby_names"), "{doctor}");
 
+    site.allow_failover_loss();
     let client = site.client();
     site.lose_host(0);
     site.effective("failover");
@@ -79,7 +80,8 @@ fn an_adopted_cluster_fails_over_and_rejoins_with_its_own_files_and_no_password_
     site.wait("its agent learns", || {
         transcript(&site.guarded.quorate_on(0, &["gate"])).contains("was isolated by decision")
     });
-    site.decide("unisolate-member member:n1", &[]);
+    // With `*` in the set, any consumer may have confirmed what only n1 holds.
+    site.decide("unisolate-member member:n1 --accept-loss any", &["ben"]);
     assert_eq!(site.sql(0, "SELECT status FROM pg_stat_wal_receiver"), "streaming");
     assert_eq!(site.slots(0), "");
     assert_eq!(site.read("data-n1/host.key"), "n1");

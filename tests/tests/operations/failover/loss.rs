@@ -45,7 +45,7 @@ fn an_archiver_of_wal_confirms_no_commit() {
 fn a_set_with_a_wildcard_fails_over_unattended_while_commits_wait() {
     let site = Site::start();
     (0..3).for_each(|at| site.set(at, "synchronous_standby_names", "ANY 1 (*)"));
-    allow_failover_loss(&site);
+    site.allow_failover_loss();
     let client = site.client();
     cut_off_standbys(&site);
     site.effective("failover");
@@ -74,7 +74,7 @@ fn a_switchover_sends_all_wal_to_standbys_that_lag() {
     site.decide("unisolate-member member:n1", &[]);
     assert_eq!((site.slots(0), site.slots(1)), (String::new(), "n3:true".to_owned()));
     let shown = site.effective("unisolate-member");
-    assert!(shown.contains("data loss 0") && !shown.contains("old data"), "{shown}");
+    assert!(shown.contains("as a standby") && !shown.contains("old data"), "{shown}");
     let copies = std::fs::read_dir(site.path("quorate/agent-n1/data/copies"));
     assert_eq!(copies.map_or(0, Iterator::count), 0);
     site.sql(1, "SELECT pg_create_physical_replication_slot('forgotten', true)");
@@ -112,6 +112,9 @@ fn a_known_loss_promotes_nobody_until_it_is_accepted() {
     assert_eq!(site.sql(1, "SELECT count(*) FROM t"), "0");
 
     // Only n1 has the row now, and its rewind discards it.
+    let back = "proposal create unisolate-member member:n1 --reason test --approve --confirm=db";
+    let (is_done, shown) = site.quorate(back);
+    assert!(!is_done && shown.contains("--accept-loss"), "{shown}");
     site.decide("unisolate-member member:n1 --accept-loss any", &["ben"]);
     assert_eq!(site.sql(0, "SELECT count(*) FROM t"), "0");
     let shown = site.effective("unisolate-member");
@@ -128,7 +131,7 @@ fn a_known_loss_promotes_nobody_until_it_is_accepted() {
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
 fn an_asynchronous_cluster_fails_over_unattended_and_calls_the_loss_unknown() {
     let site = asynchronous_site();
-    allow_failover_loss(&site);
+    site.allow_failover_loss();
     assert!(!site.quorate("doctor").1.contains(WOULD_BE_REFUSED));
     site.lose_host(0);
     let shown = site.effective("failover");
@@ -164,16 +167,6 @@ fn asynchronous_site() -> Site {
     // An agent reports its reading every 5 s.
     std::thread::sleep(std::time::Duration::from_secs(8));
     site
-}
-
-fn allow_failover_loss(site: &Site) {
-    let key = |name| site.guarded.deployment.path(&format!("operators/{name}/key.pem"));
-    let (is_done, said) = site.quorate(&format!(
-        "charter set db/failover-loss=unknown --key {} --key {} --confirm=example.org/pg",
-        key("ana").display(),
-        key("ben").display()
-    ));
-    assert!(is_done, "{said}");
 }
 
 #[test]

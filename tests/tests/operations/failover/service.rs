@@ -127,9 +127,11 @@ fn a_member_whose_timeline_number_was_used_twice_does_not_rejoin() {
     let switchover = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
     site.decide(&format!("isolate-member {switchover}"), &[]);
     site.decide(&format!("failover {switchover} --param to=n2"), &[]);
-    // The end of an archive recovery promotes the stopped n1 to timeline 2 as well.
-    let script = r#"touch "$1/recovery.signal" && echo 'INSERT INTO t VALUES (1)' |
-        "$0" --single -D "$1" -c restore_command=false -c synchronous_standby_names= postgres"#;
+    // The end of an archive recovery promotes n1 to timeline 2 as well, in a copy that has no mark.
+    let script = r#"cp -a "$1" twin && rm -f twin/recovery.conf && touch twin/recovery.signal &&
+        echo 'INSERT INTO t VALUES (1)' |
+        "$0" --single -D twin -c restore_command=false -c synchronous_standby_names= postgres &&
+        cp -a twin/. "$1""#;
     let words = ["sh", "-c", script, &Hosts::program("postgres"), "quorate/agent-n1/member"];
     let promoted = site.hosts().command(0, &words).output().expect("postgres runs");
     assert!(site.path("quorate/agent-n1/member/pg_wal/00000002.history").exists(), "{promoted:?}");

@@ -142,6 +142,17 @@ impl Site {
         self.sql(at, "SELECT pg_reload_conf()");
     }
 
+    /// Lets the agents fail over although the loss is unknown.
+    pub(super) fn allow_failover_loss(&self) {
+        let key = |name| self.guarded.deployment.path(&format!("operators/{name}/key.pem"));
+        let (is_done, said) = self.quorate(&format!(
+            "charter set db/failover-loss=unknown --key {} --key {} --confirm=example.org/pg",
+            key("ana").display(),
+            key("ben").display()
+        ));
+        assert!(is_done, "{said}");
+    }
+
     pub(super) fn signal(pid: &str, signal: Signal) {
         let pid = pid.parse().ok().and_then(Pid::from_raw).expect("a process id");
         kill_process(pid, signal).expect("the process runs");
@@ -192,7 +203,7 @@ impl Site {
             let shown = self.newest(kind);
             shown.lines().any(|line| {
                 line.replace(',', " ").split_whitespace().take(2).eq(["state", "effective"])
-            }) && shown.contains("data loss")
+            }) && shown.contains("execute:")
         });
         self.newest(kind)
     }
