@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use crate::support::{quorate, text};
 
-const MEMBERS: &str = "n1=127.0.0.1:9001,n2=127.0.0.1:9002,n3=127.0.0.1:9003";
+const MEMBERS: &str = "n1=127.0.0.1:9001,n2=127.0.0.2:9002,n3=127.0.0.3:9003";
 /// A FAKE system, which is sealed while its data directory has the file `sealed`.
 const SYSTEM: &str = r#"
 port = 9000
@@ -18,6 +18,8 @@ running = """
 cat /proc/$$/cmdline >{data}/arguments
 echo participating=yes
 if test -e {data}/sealed; then echo cause=sealed; fi"""
+[alone]
+arguments = ["--alone"]
 [cause.sealed]
 detail = "it is sealed"
 cure = "unseal it"
