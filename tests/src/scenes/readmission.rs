@@ -91,8 +91,9 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
     }
     let stays_alone = survivor_stays_alone(&replicas);
+    let moved = moves_its_data(&replicas, &gate, decision.token());
     let mut violations = replicas.checkers.verdict();
-    violations.extend(moves_its_data(&replicas, &gate, decision.token()));
+    violations.extend(moved);
     if stays_alone {
         violations
             .push("one-survivor: the survivor starts alone beside a readmitted member".to_owned());
@@ -180,7 +181,7 @@ fn founds_on_a_lost_disk(replicas: &Replicas) -> bool {
     let directory = replicas.genesis.agent_folder(MEMBER).join("lost");
     let data = format!("--data-dir={}", directory.display());
     config.gate.directory = Some(directory);
-    config.adapter.entry("service".to_owned()).or_default();
+    config.adapter.entry("service".to_owned()).or_insert_with(|| toml::Table::new().into());
     let command = ["etcd", &data, &format!("--initial-cluster={MEMBER}=https://10.0.0.2:2380")];
     join_only(&config, Launch::new(command, [], None)).is_ok()
 }
