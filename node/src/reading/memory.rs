@@ -267,7 +267,13 @@ impl MemberMemory {
                 // A disk with a problem may hold acknowledged writes beyond its position.
                 note.reading.serving = stopped.filter(|_| note.reading.problem.is_none());
                 note.reading.participating = stopped;
-                note.reading.copies = note.reading.copies.or(last.and_then(|it| it.reading.copies));
+                // A run that this agent has not seen may have waited for no other copy.
+                let has_run_unseen = last.is_some_and(|it| {
+                    it.source == Source::Disk && it.reading.position != note.reading.position
+                });
+                let copies = last.and_then(|it| it.reading.copies);
+                let copies = copies.filter(|copies| *copies == 0 || !has_run_unseen);
+                note.reading.copies = note.reading.copies.or(copies);
                 // Only the running member could tell that nothing was written after its last save.
                 let gap = last.and_then(|it| it.reading.gap.clone());
                 let gap = gap.filter(|gap| Some(gap.from) == note.reading.position);
@@ -783,6 +789,19 @@ mod tests {
         ] {
             assert_eq!(record(&mut memory, &mut world, attempt).reading.copies, Some(copies));
         }
+    }
+
+    #[test]
+    fn a_disk_that_has_changed_unseen_is_not_known_to_have_waited_for_copies() {
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
+        let running = Reading { copies: Some(2), ..Reading::at(Some(40)) };
+        record(&mut memory, &mut world, Attempt::Running(running));
+        let copies = [45, 45, 60].map(|position| {
+            record(&mut memory, &mut world, Attempt::Disk(Reading::at(Some(position))))
+                .reading
+                .copies
+        });
+        assert_eq!(copies, [Some(2), Some(2), None]);
     }
 
     #[test]
