@@ -296,18 +296,25 @@ fn a_dead_member_that_serves_splits_the_cluster_once_the_survivor_runs() {
 
 #[test]
 fn a_dead_disk_beyond_the_cluster_is_a_second_writer_only_if_its_member_has_run_since() {
-    for (position, has_run, expected) in [
-        (9, true, "degraded two-writers"),
-        (9, false, "degraded member-missing"),
-        (7, true, "degraded member-missing"),
+    // The survivor has left the history `a` at position 5, and is at 7.
+    for (history, position, has_run, expected) in [
+        ("a", 6, true, "degraded two-writers"),
+        ("b", 2, true, "degraded two-writers"),
+        ("a", 9, false, "degraded member-missing"),
+        ("a", 5, true, "degraded member-missing"),
+        ("b", 0, true, "degraded member-missing"),
     ] {
         let mut report = declaring("w+ fs fx", 60);
         report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+        let kept = &mut report.members[0].note.as_mut().unwrap().reading;
+        (kept.history, kept.forks) = ("a".parse().ok(), vec!["a-before-3 5".parse().unwrap()]);
         let mut health = Health::new(MemberCondition::CannotStart, at(LOSS));
         health.trouble = Trouble::new(cause::RAN_WHILE_SHUT_OUT, "", "").filter(|_| has_run);
         report.members[1].health = Some(health);
-        report.members[1].note.as_mut().unwrap().reading.position = Some(position);
-        assert_eq!(outline(&report), expected, "{position} {has_run}");
+        let own = report.members[1].note.as_mut().unwrap();
+        (own.reading.history, own.reading.position) = (history.parse().ok(), Some(position));
+        own.decided = 3;
+        assert_eq!(outline(&report), expected, "{history} {position} {has_run}");
     }
 }
 

@@ -72,13 +72,15 @@ impl ClusterReport {
         member.answers == Some(true) && !is_stopped
     }
 
-    /// Returns whether `member` has run since it was shut out, and holds data beyond the cluster's. The
+    /// Returns whether `member` has run since it was shut out, and may hold data that the cluster lacks. The
     /// last word of its agent counts, because that data stays when the host is turned off again.
     fn has_own_writes(&self, member: &MemberReport) -> bool {
         let trouble = member.health.as_ref().and_then(|health| health.trouble.as_ref());
         let has_run = trouble.is_some_and(|it| it.cause.as_str() == cause::RAN_WHILE_SHUT_OUT);
         let Some(own) = member.note.as_ref().filter(|_| has_run) else { return false };
         let others = self.readings(|one| one.seat == Seat::Voter && !one.is_cut_off);
-        others.leading().and_then(|(_, kept)| beyond(own, &kept.reading)) > Some(0)
+        // Whatever it has taken part in since the decision was not the cluster.
+        let own = ReadingNote { decided: 0, ..own.clone() };
+        others.leading().is_some_and(|(_, kept)| beyond(&own, &kept.reading) != Some(0))
     }
 }
