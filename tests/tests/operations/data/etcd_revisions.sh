@@ -15,6 +15,7 @@ is_beyond() {
 init_etcd --backup-store store
 no_automation
 many_actions
+amend_first_charter '/^(max-age|rule \* grace|class \* irreversible) /s/ 60000( |$)/ 10000\1/'
 # The survivor's store is flushed only every minute, so its last writes are in its log alone.
 sed -i '0,/"--name/ s||"--backend-batch-interval=60s", "--name|' prod/agent-n1/etcd.toml
 start_etcd
@@ -34,7 +35,7 @@ hold 2 3
 propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop --accept-loss any
 says 'applied, effective' decide
 is_beyond "$SEEN"
-says '^chain 3 $' etcd_at 1 get chain
+[ "$(etcd_at 1 get chain --print-value-only)" = 3 ]
 says leased etcd_at 1 lease timetolive "$LEASE" --keys
 
 # A member that joins counts the same revisions.
