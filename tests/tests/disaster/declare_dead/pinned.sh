@@ -24,8 +24,7 @@ says 'agent/n2 gets this etcd.toml.*command = .*"etcd"' on_machine ana "${GROW[@
 has 'gets this exec sinks.*/bin/cat'
 
 cp "$RECORD" record.toml
-sed -i 's/\betcd --/etcd --log-level=error --/; s/"--name"/"--log-level=error", &/' "$RECORD"
-if cmp -s record.toml "$RECORD"; then exit 1; fi
+sed -i 's/^adapter = .*/&\ncommand = "etcd --log-level=error"/' "$RECORD"
 says 'are approved' on_machine ben "${GROW[@]}" --no-wait
 exits 6 on_machine new2 "${JOIN[@]}" --confirm
 has 'log-level=error.*have not signed these commands'
