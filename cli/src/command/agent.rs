@@ -107,8 +107,8 @@ shows that cause now.")]
     /// Let this host's member start once on a disk that its gate cannot identify
     #[command(after_help = "\
 Examples:
-  quorate agent accept-disk --reason 'the reader fails, and I checked the volume by its serial number'
-  quorate agent accept-disk --config prod/agent-n1/agent.toml --reason 'own copy, without the marker'
+  quorate agent accept-disk --reason 'checked the serial number of the volume'
+  quorate agent accept-disk --config prod/agent-n1/agent.toml --reason 'own copy'
 
 Run it as root, and only if you know that the disk is the member's own: another cluster's data can
 replace this cluster's. It ends a reading that runs, and a waiting gate then opens. It skips no
