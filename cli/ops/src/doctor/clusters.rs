@@ -131,6 +131,7 @@ fn service(
     };
     let result = match verdict.state() {
         ServiceState::Serving => Outcome::Passed,
+        ServiceState::Degraded if verdict.cause == Cause::TwoWriters.as_str() => Outcome::Failed,
         ServiceState::Degraded => Outcome::Warning,
         ServiceState::NotServing if verdict.cause == Cause::Halted.as_str() => Outcome::Warning,
         ServiceState::NotServing => Outcome::Failed,

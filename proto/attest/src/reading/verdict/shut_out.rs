@@ -32,7 +32,7 @@ impl ClusterReport {
         }
         let summary = format!(
             "{}; it was split: {} ran while shut out, and may have acknowledged writes that the \
-             cluster lacks; save those from that data, which a return sets aside",
+             cluster lacks; keep a copy of that data",
             verdict.summary,
             names(&grown)
         );
