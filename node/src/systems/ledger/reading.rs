@@ -37,7 +37,9 @@ impl MemberReader for LedgerAdapter {
         })?;
         let has_quorum = self.has_quorum(&own, OTHERS.min(deadline / 4)).await;
         let problem = match own.emptied() {
-            Some(vault) => Some(format!("a restart has emptied its vault {vault}; rejoin it")),
+            Some(vault) => {
+                Some(format!("{} its vault {vault}; rejoin it", ReadingProblem::Emptied))
+            }
             None if !own.members.contains_key(&own.id) => Some(self.not_added(own.id)),
             None if own.members.get(&own.id) != Some(&true) => {
                 Some("it is not a voter; add it, or wait until it is promoted".to_owned())
