@@ -31,7 +31,7 @@ use rustix::fs::{Access, access};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::fault::newest_snapshot;
-use super::settings::EtcdSettings;
+use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{self, DB};
 use super::{EtcdAdapter, wal};
 use crate::host::durable;
@@ -172,7 +172,12 @@ pub(super) fn before_start(launch: &Launch, data: &Path) -> io::Result<()> {
     let is_forced = launch.etcd_forces_new_cluster().map_err(io::Error::other)?.is_some();
     // Otherwise the declaration never started this member, whose revisions must stay those of its peers.
     if is_forced || is_only_voter(data, &log)? {
-        let private = private_start(launch).map_err(io::Error::other)?;
+        let mut private = private_start(launch).map_err(io::Error::other)?;
+        if !is_forced {
+            // A crash may have come before the removal of the other members was committed.
+            let alone = private.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")]);
+            private = alone.map_err(io::Error::other)?;
+        }
         run_until_snapshot(&private, data, &log)?;
         raise.apply(data)?;
     }
@@ -191,15 +196,29 @@ fn is_only_voter(data: &Path, log: &Path) -> io::Result<bool> {
 /// Runs etcd until its log has a snapshot after all that is committed now. etcd flushes its store before
 /// a snapshot, and each start alone commits at least two more entries.
 fn run_until_snapshot(launch: &Launch, data: &Path, log: &Path) -> io::Result<()> {
-    let committed = wal::commit(log, Bolt::read(&data.join(DB), store::summary)?.applied)?;
+    let committed = record_commit(data, log)?;
     let mut command = launch.to_command()?;
     // The service manager must not take this start for the member's.
     let mut etcd = command.env_remove("NOTIFY_SOCKET").process_group(0).spawn()?;
     let waited = await_snapshot(&mut etcd, &data.join("member/snap"), log, committed);
-    // A wrapper may not pass the signal on. The store's lock then shows when etcd has ended.
     let _ended = kill_process_group(Pid::from_child(&etcd), Signal::TERM);
     etcd.wait()?;
-    waited
+    waited?;
+    record_commit(data, log).map(drop)
+}
+
+/// Makes the log of a stopped etcd record as committed all that its store has applied, and returns the
+/// commit index. A start alone records that only with its election, and until then etcd would ignore
+/// the snapshot.
+fn record_commit(data: &Path, log: &Path) -> io::Result<u64> {
+    // A wrapper may end before etcd does, which the store's lock shows.
+    let locked = Transaction::begin(&data.join(DB))?;
+    let applied = store::summary(locked.contents())?.applied;
+    let committed = wal::commit(log, applied)?;
+    if committed >= applied {
+        return Ok(committed);
+    }
+    Ok(committed.saturating_add(wal::commit_up_to(log, applied)?))
 }
 
 fn await_snapshot(etcd: &mut Child, folder: &Path, log: &Path, after: u64) -> io::Result<()> {
