@@ -333,9 +333,17 @@ impl EtcdAdapter {
         {
             return Err(format!("{} cannot be the survivor: {fault}", self.member));
         }
-        let id = super::wal::member_id(&self.wal_dir().await);
+        let log = self.wal_dir().await;
+        // etcd 3.4's restore gives a member its first id again, and leaves that among the store's removed
+        // ones, which it does not read. Such a member is listed again once it has had a leader.
+        let id = super::wal::member_id(&log).filter(|_| !super::wal::has_had_no_leader(&log));
+        let is_removed = |stored: &super::store::Summary| {
+            id.is_some_and(|id| {
+                stored.removed.contains(&id) && stored.members.iter().all(|it| it.id != id)
+            })
+        };
         match (&own.stored, &own.served) {
-            (Ok(stored), _) if id.is_some_and(|id| stored.removed.contains(&id)) => Err(format!(
+            (Ok(stored), _) if is_removed(stored) => Err(format!(
                 "{} was removed from its cluster, so etcd cannot start it alone; {other}",
                 self.member
             )),
