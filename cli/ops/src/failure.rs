@@ -4,7 +4,7 @@
 //! host has a [`LocalReason`].
 
 pub mod exit;
-mod remote;
+pub(crate) mod remote;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

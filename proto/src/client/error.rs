@@ -28,16 +28,16 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// Returns whether the coordinator runs, and has refused the caller's certificate.
+    /// Returns whether the error `why` is that of a coordinator which has refused the caller's certificate.
     #[must_use]
-    pub fn is_rejected(&self) -> bool {
+    pub fn is_rejection(why: &str) -> bool {
         use rustls::AlertDescription::{
             AccessDenied, BadCertificate, CertificateUnknown, UnknownCA,
         };
         // The alert follows the handshake, and HTTP/2 keeps only the text of that error.
         let alerts = [AccessDenied, BadCertificate, CertificateUnknown, UnknownCA];
         let mut texts = alerts.into_iter().map(|it| rustls::Error::AlertReceived(it).to_string());
-        texts.any(|text| self.why.contains(&text))
+        texts.any(|text| why.contains(&text))
     }
 }
 

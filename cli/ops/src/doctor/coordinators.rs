@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::Span;
+use quorate_proto::client::Attempt;
 use quorate_proto::pb::v1::HostStatus;
 
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, CoordinatorSurvey, millis};
 use crate::advice::read::AGE_MAX_SECONDS;
+use crate::failure::remote::REJECTED;
 use crate::upgrade;
 
 const ALL: &str = "coordinators";
@@ -163,7 +165,10 @@ fn quorum(survey: &CoordinatorSurvey, findings: &mut Findings) {
     }
     let message =
         format!("{answered} of {asked} answer, and none has a quorum; nothing can be decided");
-    findings.add(Outcome::Failed, "quorum", ALL, message, quorum_fix(answered, asked));
+    let mut errors = survey.coordinators.values().filter_map(|answers| answers.as_ref().err());
+    let is_rejected = errors.any(|why| Attempt::is_rejection(why));
+    let fix = if is_rejected { REJECTED } else { quorum_fix(answered, asked) };
+    findings.add(Outcome::Failed, "quorum", ALL, message, fix);
 }
 
 fn quorum_fix(answered: usize, asked: usize) -> &'static str {

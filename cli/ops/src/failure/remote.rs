@@ -13,6 +13,10 @@ use crate::failure::exit::Exit;
 use crate::failure::{Facts, Failure, LocalReason, chain};
 
 const STALE: &str = "`--stale` reads from any coordinator that answers";
+/// The next step for a caller whose certificate the coordinators refuse.
+pub(crate) const REJECTED: &str = "coordinators run, but refuse your certificate: your party has been \
+    removed from the charter, or they no longer trust its authority. Ask another operator for \
+    `quorate charter show`, and recover nothing";
 
 impl From<ExitCode> for Exit {
     fn from(code: ExitCode) -> Self {
@@ -107,11 +111,8 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     let hosts_on = have + silent.iter().filter(|attempt| has_running_host(attempt)).count();
     let help = if let Some(one) = answered.iter().find(|one| one.why.contains(IS_SUSPENDED)) {
         one.why.clone()
-    } else if have < majority && silent.iter().any(|attempt| attempt.is_rejected()) {
-        "other coordinators run, but refuse your certificate: your party has been removed from the \
-         charter, or its authority replaced. Ask another operator for `quorate charter show`, and \
-         recover nothing"
-            .to_owned()
+    } else if have < majority && silent.iter().any(|one| Attempt::is_rejection(&one.why)) {
+        REJECTED.to_owned()
     } else if have < majority && hosts_on >= majority {
         let last = if have == 0 {
             format!("if every store is lost, run `{restore}`")
