@@ -133,8 +133,12 @@ impl Context {
     ) -> Result<(), Status> {
         let mut causes = Vec::new();
         let kind = placed.decision.proposal.kind;
-        // Only the notes name a promoted member, or say what the verdict on a ban has not checked.
-        let mut shows_notes = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::BanPeer);
+        // Only the notes name a promoted member or the copy of a demoted one, or say what the verdict on
+        // a ban has not checked.
+        let mut shows_notes = matches!(
+            kind,
+            Kind::Failover | Kind::ActivateRegion | Kind::UnisolateMember | Kind::BanPeer
+        );
         for execution in &mut shown.executions {
             let Ok(agent) = execution.agent.parse::<KeyName>() else { continue };
             execution.detail = self.detail(placed, &agent).await.unwrap_or_default();
