@@ -1,7 +1,7 @@
 //! The [marks](crate::host::mark) that a member's data directory can have.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_platform::file;
 
@@ -13,11 +13,19 @@ use crate::systems::{self, system_file};
 #[derive(Debug, Clone, Default)]
 pub struct Marks(pub(super) Vec<Mark>);
 
+/// Returns the member's data directory, by `[gate]` or else by its system's adapter.
+pub(super) fn member_directory(config: &Config) -> Option<PathBuf> {
+    config.gate.directory.clone().or_else(|| {
+        let named = systems::profiles().find_map(|profile| profile.marked_dir(&config.adapter))?;
+        Some(file::parent(&config.file).join(named))
+    })
+}
+
 impl Marks {
     /// Returns the marks of the member that `config` names.
     #[must_use]
     pub fn of(config: &Config) -> Self {
-        let Some(directory) = &config.gate.directory else { return Self::default() };
+        let Some(directory) = &member_directory(config) else { return Self::default() };
         Self(match config.adapter.get(system_file::NAME) {
             Some(table) => Vec::from_iter(system_file::mark(
                 table.clone(),

@@ -24,6 +24,8 @@ pub(crate) struct MarkName {
     pub(crate) file: &'static str,
     /// A path that shows that a directory holds this system's data.
     pub(crate) beside: &'static str,
+    /// The key in the adapter's table that names the data directory, if `[gate]` does not.
+    pub(crate) data_key: &'static str,
 }
 
 /// The place of a mark in one data directory.

@@ -136,6 +136,11 @@ impl Profile {
         self.path(self.forensic_key.as_ref()?, tables)
     }
 
+    /// Returns the directory of its mark by an agent's `[adapter]` tables.
+    pub(crate) fn marked_dir(&self, tables: &BTreeMap<String, toml::Value>) -> Option<PathBuf> {
+        self.path(self.mark?.data_key, tables)
+    }
+
     fn path(&self, key: &str, tables: &BTreeMap<String, toml::Value>) -> Option<PathBuf> {
         let value = key.split('.').try_fold(tables.get(&*self.name)?, |it, part| it.get(part))?;
         Some(value.as_str()?.into())

@@ -45,7 +45,14 @@ fn declared(violations: &mut Vec<String>) {
         [("n1", after, (false, false)), ("n2", before, (true, false)), ("n3", after, (true, true))]
     {
         let folder = tempfile::tempdir().expect("a folder");
-        let (config, mark) = with_data(&world.configure_agent(folder.path(), member), written);
+        let file = world.configure_agent(folder.path(), member);
+        let (mut config, mark) = with_data(&file, written);
+        if member == "n2" {
+            // As `init` writes it for this system, only the adapter names the directory.
+            let table: toml::Table = "data_dir = \"member\"".parse().expect("TOML");
+            config.adapter.insert("postgres".to_owned(), toml::Value::Table(table));
+            config.gate.directory = None;
+        }
         if member == "n1" {
             write(&mark, MARK);
         }

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use walkdir::WalkDir;
 
 use crate::config::Config;
-use crate::gate::Marks;
+use crate::gate::marks::{Marks, member_directory};
 use crate::host::held;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::shut_out::ShutOut;
@@ -71,7 +71,7 @@ impl Marker {
     /// Creates the marker of the member that `config` names.
     #[must_use]
     pub fn new(config: &Config, identity: HostIdentity) -> Self {
-        let files = Files::new(Marks::of(config), config.gate.directory.clone(), &config.data_dir);
+        let files = Files::new(Marks::of(config), member_directory(config), &config.data_dir);
         let (cluster, member) = (config.cluster.clone(), config.member.clone());
         Self { cluster, member, identity, files: Arc::new(Mutex::new(files)) }
     }
