@@ -38,14 +38,14 @@ is_beyond "$SEEN"
 [ "$(etcd_at 1 get chain --print-value-only)" = 3 ]
 says leased etcd_at 1 lease timetolive "$LEASE" --keys
 
-# A member that joins counts the same revisions.
-rm -r prod/agent-n2/member
-eventually propose rejoin member:n2
-says effective decide
-write 2 after
-eventually agree
-
 for _ in 1 2; do
+    # A member that joins counts the same revisions.
+    rm -r prod/agent-n2/member
+    eventually propose rejoin member:n2
+    says effective decide
+    write 2 after
+    eventually agree
+
     SEEN=$(revision 1)
     hold 1 2
     quorate agent release --config "$(config 1)" --wait
@@ -53,6 +53,5 @@ for _ in 1 2; do
         --param "backup=$BACKUP" --accept-loss any
     says 'applied, effective' decide
     is_beyond "$SEEN"
-    for n in $(seq 5); do etcd_at 1 put "restored/$n" value; done
 done
 echo passed
