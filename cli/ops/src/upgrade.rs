@@ -148,6 +148,7 @@ pub fn check_ready(lagging: &[Lagging], lost: &[String]) -> Result<(), Failure> 
 pub fn draft(old: &Charter, lost: &[Lagging], lossy: &[ClusterId]) -> Result<Charter, Failure> {
     let mut next = amendment::next(old)?;
     next.set_version(Version::LATEST);
+    next.set_independent(quorate_node::systems::is_independent);
     for cluster in lossy {
         if old.cluster(cluster).is_none() {
             return Err(Failure::usage(format!("the charter has no cluster {cluster}"))
@@ -194,6 +195,16 @@ mod tests {
         assert_eq!(waits(&draft(&old, &[], &[]).unwrap()), ["1m", "20m", "1m", "1m", "1m"]);
         old.set_version(Version::OLDEST_DECIDING);
         assert_eq!(waits(&draft(&old, &[], &[]).unwrap()), waits(&old));
+    }
+
+    #[test]
+    fn relays_lose_their_quorum_in_the_upgrade_and_other_systems_keep_it() {
+        for (adapter, expected) in [("nip86", "none"), ("etcd", "majority")] {
+            let mut old = first_release();
+            old.cluster[0].adapter = adapter.parse().unwrap();
+            let next = draft(&old, &[], &[]).unwrap();
+            assert_eq!(next.quorum_kind(&old.cluster[0].name).as_str(), expected);
+        }
     }
 
     #[test]

@@ -46,6 +46,11 @@ pub fn profile(adapter: &str) -> Option<&'static Profile> {
     profiles().find(|profile| profile.name == adapter)
 }
 
+/// Returns whether the servers that `adapter` guards replicate nothing, and so have no quorum.
+pub fn is_independent(adapter: &str) -> bool {
+    profile(adapter).is_some_and(|profile| profile.is_independent)
+}
+
 /// Returns whether `launch` starts a system whose members hold data that their gate protects.
 pub fn is_gated_system(launch: &Launch) -> bool {
     profiles().filter_map(|it| it.start.as_deref()).any(|check| check.is_started_by(launch))

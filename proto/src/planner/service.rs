@@ -22,8 +22,6 @@ pub enum Service {
 impl Service {
     pub(super) fn of(verdict: &ClusterVerdict) -> Self {
         match (verdict.state(), verdict.cause.parse().ok()) {
-            // No step follows from missing evidence alone.
-            (_, Some(Cause::Unconfirmed)) => Self::Serves,
             (ServiceState::Unknown | ServiceState::Unspecified, _) => Self::Unknown,
             (_, Some(Cause::Electing)) => Self::Electing,
             (ServiceState::Serving | ServiceState::Degraded, _) => Self::Serves,

@@ -168,14 +168,9 @@ pub(crate) fn first(
         rule,
         playbook: deployment.playbooks.iter().map(|pinned| pinned.playbook.pinned_by()).collect(),
     };
-    let profile = systems::profile(deployment.adapter.as_str());
-    if profile.is_some_and(|profile| profile.is_independent) && charter.is_v5() {
-        let scope = Scope::Cluster(deployment.cluster.clone());
-        let (rule, value) = ("quorum".parse()?, QuorumKind::Independent.as_str().parse()?);
-        charter.rule.push(RuleLine { scope, rule, value });
-        charter.rule.sort_by_cached_key(ToString::to_string);
-    }
-    let template = profile.and_then(|it| it.template.as_ref());
+    charter.set_independent(systems::is_independent);
+    let template =
+        systems::profile(deployment.adapter.as_str()).and_then(|it| it.template.as_ref());
     if template.is_some_and(|template| template.fails_over()) {
         allow_prompt_failover(&mut charter, &deployment.cluster)?;
     }

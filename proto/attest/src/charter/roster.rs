@@ -2,6 +2,7 @@
 
 use super::Charter;
 use crate::id::{ClusterId, MemberId, Word};
+use crate::operator_statement::Scope;
 use crate::proposal::Target;
 use crate::text::words;
 
@@ -49,6 +50,23 @@ impl Charter {
         let is_chain = adapter == Some("neo") || adapter == Some("cometbft") && self.is_v3();
         let named = self.rule(cluster, "quorum").and_then(|word| self.quorum_named(word));
         named.unwrap_or(if is_chain { QuorumKind::Bft } else { QuorumKind::Majority })
+    }
+
+    /// States that each cluster whose adapter `is_independent` has no quorum, unless the charter names
+    /// one or its rules are too old.
+    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
+    pub fn set_independent(&mut self, is_independent: impl Fn(&str) -> bool) {
+        for line in self.cluster.clone() {
+            let is_open = self.is_v5() && self.rule(&line.name, "quorum").is_none();
+            if is_open && is_independent(line.adapter.as_str()) {
+                self.set_value(
+                    Scope::Cluster(line.name),
+                    "quorum",
+                    QuorumKind::Independent.as_str(),
+                )
+                .expect("both words are valid by construction");
+            }
+        }
     }
 
     /// Returns the kind of quorum that `word` names under this charter's rules.
