@@ -12,7 +12,8 @@ const MARK: &str = "quorate/agent-n1/member/recovery.conf";
 fn start_by_hand(site: &Site) -> Output {
     let pg_ctl = Hosts::program("pg_ctl");
     let start = ["env", "-Cquorate/agent-n1", &pg_ctl, "start", "-Dmember", "-lby-hand.log"];
-    site.hosts().command(0, &start).output().expect("pg_ctl")
+    let address = format!("--options=-h {}", site.hosts().network.address(0));
+    site.hosts().command(0, &start).arg(address).output().expect("pg_ctl")
 }
 
 fn status_has(site: &Site, words: &str) -> bool {
