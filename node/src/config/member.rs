@@ -32,7 +32,9 @@ impl Config {
 
     /// Records the variables of `launch` for the agent, if systemd has passed them to the member's unit.
     pub fn record_start(&self, launch: &Launch) {
-        if self.has_unit() && launch.environment.contains_key(OsStr::new("INVOCATION_ID")) {
+        // A gate without a command may have been asked by another unit.
+        let is_unit = launch.environment.contains_key(OsStr::new("INVOCATION_ID"));
+        if self.has_unit() && is_unit && launch.program().is_some() {
             unit_environment::record(&self.data_dir, launch);
         }
     }
