@@ -254,8 +254,9 @@ impl Device {
         let was_on = self.said_on().is_some();
         let called = self.call(&action, Some(order)).await;
         // The agents' library asks for the status again, and has no exit code for doing nothing.
-        let is_skipped =
-            called.as_ref().is_ok_and(|it| it.stdout.trim_ascii().ends_with(b"Already OFF"));
+        let has_acted = called.as_ref().is_ok_and(|it| {
+            it.status.success() && !it.stdout.trim_ascii().ends_with(b"Already OFF")
+        });
         let sent = match called {
             Ok(output) if output.status.success() => format!("{} accepted `{to}`", self.name()),
             Ok(output) => self.failed(&action, &output),
@@ -272,7 +273,7 @@ impl Device {
                 break Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
             }
         };
-        self.has_cut.send_modify(|has_cut| *has_cut |= to == Power::Off && was_on && !is_skipped);
+        self.has_cut.send_modify(|has_cut| *has_cut |= to == Power::Off && was_on && has_acted);
         switched
     }
 

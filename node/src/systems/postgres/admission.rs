@@ -5,6 +5,8 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::path::Path;
+use std::{fs, io};
 
 use quorate_platform::file;
 
@@ -14,10 +16,14 @@ use crate::host::durable;
 
 const MARK: &str = "# a member; its agent keeps these lines current";
 
+/// Quotes a role's name for `pg_hba.conf`.
+pub(super) fn role(user: &str) -> String {
+    format!("\"{}\"", user.replace('"', "\"\""))
+}
+
 /// Returns the text before and after the network in a line that admits `user`.
 pub(super) fn around_network(user: &str) -> (String, String) {
-    let user = user.replace('"', "\"\"");
-    (format!("host postgres,replication \"{user}\""), format!("scram-sha-256 {MARK}"))
+    (format!("host postgres,replication {}", role(user)), format!("scram-sha-256 {MARK}"))
 }
 
 /// Returns `text` with its marked lines replaced by those for `addresses`, if that changes any.
@@ -40,6 +46,14 @@ fn is_marked(line: &str) -> bool {
     line.starts_with("host ") && line.ends_with(&format!(" scram-sha-256 {MARK}"))
 }
 
+/// Replaces the file that `path` leads to, and keeps its mode, which may let a group read it.
+fn rewrite(path: &Path, text: &str) -> io::Result<()> {
+    let path = path.canonicalize()?;
+    let mode = path.metadata()?.permissions();
+    durable::replace(&path, text.as_bytes())?;
+    fs::set_permissions(path, mode)
+}
+
 impl Postgres {
     /// Admits exactly the members at `addresses` to the own running server.
     pub(super) async fn admit(&self, addresses: &[String]) -> Result<(), String> {
@@ -60,7 +74,7 @@ impl Postgres {
         let (psql, file) = (self.client.psql(&self.own)?, path.clone());
         // A task of its own, so that a caller's deadline never parts the change from the reload.
         let change = tokio::spawn(async move {
-            disk::at(&file, move |path| durable::replace(path, text.as_bytes())).await?;
+            disk::at(&file, move |path| rewrite(path, &text)).await?;
             psql.with_input("SELECT pg_reload_conf();").succeeds(ASK).await.map(drop)
         });
         change.await.map_err(|why| why.to_string())?

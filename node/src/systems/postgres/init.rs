@@ -194,12 +194,14 @@ wal_retrieve_retry_interval = 1s
 unix_socket_directories = ''
 END
     {{
-        printf '\n%s\n' '# Add a line for each application, with its own role and network.'
+        printf '\n%s\n' '# The first line that matches decides. The superuser logs in only here and from members.'
         echo 'host all all samehost scram-sha-256'
         printf '%s\n' {addresses} | sort -u | while read -r address; do
             case $address in '') continue ;; *:*) bits=128 ;; *) bits=32 ;; esac
             printf '%s %s %s\n' {before} "$address/$bits" {after}
         done
+        printf 'host all %s all reject\n' {role}
+        echo 'host all all all scram-sha-256'
     }} >>"$data/pg_hba.conf"
     ;;
 standby)
@@ -231,5 +233,6 @@ esac
         source = word(&source),
         before = word(&before),
         after = word(&after),
+        role = word(&admission::role(user)),
     )
 }

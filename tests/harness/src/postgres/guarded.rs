@@ -66,7 +66,7 @@ impl Guarded {
         let path = self.hosts.dir.join("quorate/agent-n1/member/pg_hba.conf");
         let (text, own) = (std::fs::read_to_string(&path), self.hosts.network.own_address());
         let line = format!("host all postgres {own}/32 scram-sha-256\n");
-        std::fs::write(path, text.expect("pg_hba.conf") + &line).expect("pg_hba.conf");
+        std::fs::write(path, line + &text.expect("pg_hba.conf")).expect("pg_hba.conf");
     }
 
     /// Starts the member of a host through its agent, and waits until it answers.

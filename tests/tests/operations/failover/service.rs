@@ -37,18 +37,23 @@ fn a_primary_with_slow_logins_keeps_its_power_and_a_hung_one_loses_it() {
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
 fn the_superuser_is_admitted_only_from_the_present_members() {
     let site = Site::start();
+    site.sql(0, "CREATE ROLE app LOGIN PASSWORD 'app'");
     let (path, network) = (site.path("quorate/agent-n3/member/pg_hba.conf"), &site.hosts().network);
     let written = std::fs::read_to_string(&path).expect("pg_hba.conf");
-    // The harness has added the last line, for this test's own address.
-    let (own, _) = written.trim_end().rsplit_once('\n').expect("lines");
+    // The harness has added the first line, for this test's own address.
+    let (_, own) = written.split_once('\n').expect("lines");
     let stale = own.replace(&format!("{}/32", network.address(1)), "192.0.2.1/32");
     assert_ne!(stale, own);
-    std::fs::write(&path, stale + "\n").expect("pg_hba.conf");
+    std::fs::write(&path, stale).expect("pg_hba.conf");
     site.wait("the agent of n3 reloads the file", || site.hosts().sql(&[2], "SELECT 1").is_none());
     assert!(!site.read("quorate/agent-n3/member/pg_hba.conf").contains("192.0.2.1"));
     let words = [&Hosts::program("psql"), "-Xw", "-d", &site.hosts().connection(&[2]), "-cSELECT"];
     let from_n2 = site.hosts().command(1, &words).env("PGPASSWORD", PASSWORD).output();
     assert!(from_n2.expect("psql runs").status.success());
+    let app = format!("{} user=app password=app", site.hosts().connection(&[2]));
+    let mut psql = std::process::Command::new(Hosts::program("psql"));
+    let from_outside = psql.args(["-Xw", "-d", &app, "-cSELECT"]).output();
+    assert!(from_outside.expect("psql runs").status.success());
 }
 
 #[test]
