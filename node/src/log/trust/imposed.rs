@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::{Effect, Report};
+use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, ProposalId};
 use quorate_attest::leaf::{Decision, Leaf};
@@ -40,12 +41,15 @@ pub(crate) struct Restriction {
 
 impl Restriction {
     /// Returns whether `later` lifts this one or takes its place.
-    fn yields_to(&self, later: &Self) -> bool {
+    fn yields_to(&self, later: &Self, charter: &Charter) -> bool {
         if self.cluster != later.cluster || self.proposal == later.proposal {
             return false;
         }
         if self.action.kind == Kind::IsolateMember {
-            return !is_mode(later.action.kind) && self.action.target == later.action.target;
+            let member = |it: &Self| charter.member_named(&it.cluster, &it.action.target);
+            let is_same = self.action.target == later.action.target
+                || member(self).is_some_and(|it| member(later) == Some(it));
+            return is_same && !is_mode(later.action.kind);
         }
         let (own, other) = (self.action.param("mode"), later.action.param("mode"));
         let is_same = match later.action.kind {
@@ -70,7 +74,7 @@ impl Imposed {
         if let Leaf::Decision(decision) = leaf {
             self.decided(decision);
         } else if let Leaf::Outcome(outcome) = leaf {
-            self.reported(&outcome.report.statement);
+            self.reported(&outcome.report.statement, history.charter());
         } else if let (Leaf::Charter(_), Some(settlement)) = (leaf, history.charter().settlement())
         {
             let gates = settlement.entries.keys().filter(|it| it.topic() == Topic::Gate);
@@ -118,7 +122,7 @@ impl Imposed {
         });
     }
 
-    fn reported(&mut self, report: &Report) {
+    fn reported(&mut self, report: &Report, charter: &Charter) {
         let Some(known) = self.0.iter().find(|it| it.proposal == report.proposal).cloned() else {
             return;
         };
@@ -139,7 +143,7 @@ impl Imposed {
         for it in Arc::make_mut(&mut self.0).iter_mut().filter(|_| is_done) {
             if imposes && it.proposal == known.proposal {
                 it.agents.insert(report.agent.clone());
-            } else if it.yields_to(&known) {
+            } else if it.yields_to(&known, charter) {
                 // Each host has its own modes.
                 it.agents.retain(|agent| is_mode(known.action.kind) && *agent != report.agent);
             }

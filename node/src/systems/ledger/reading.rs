@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::Word;
-use quorate_attest::reading::health::Trouble;
+use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_platform::{blocking, file};
 use quorate_proto::shell;
@@ -100,7 +100,7 @@ impl MemberReader for LedgerAdapter {
 
     async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
         let why = too_long_for_new_node(&self.ask(deadline / 2).await.witness())?;
-        Trouble::new("cannot-rejoin", format!("it cannot come back: {why}"), EXPORT)
+        Trouble::new(cause::CANNOT_REJOIN, format!("it cannot come back: {why}"), EXPORT)
     }
 
     async fn was_started(&self) -> Option<bool> {

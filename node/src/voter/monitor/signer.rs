@@ -38,12 +38,15 @@ impl Monitor {
         if !signs_beyond(state, &target, own.height?, chain.votes_show_within(state)) {
             return None;
         }
+        let is_planned = Action::of(proposal).is_planned_restart();
         match own.state {
+            // In a stall the last vote stays recent, and may be from a node whose disk had fallen behind.
+            OtherState::Stopped if is_planned && state.is_overdue() => None,
             OtherState::Stopped => Some(format!(
-                "the key of {target} signs on another host, so a start would sign twice; stop that \
-                 node, or remove the key from {target}"
+                "the key of {target} has signed beyond its disk, so a start could sign twice; stop any \
+                 other node with that key, and use `quorate restart`"
             )),
-            OtherState::Unreadable if !Action::of(proposal).is_planned_restart() => Some(format!(
+            OtherState::Unreadable if !is_planned => Some(format!(
                 "{target} still signs, so it does not hang; repair its RPC, or use `quorate restart`"
             )),
             OtherState::Unreadable | OtherState::Runs | OtherState::Idle | OtherState::Silent => {
