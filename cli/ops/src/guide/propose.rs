@@ -127,7 +127,7 @@ async fn open(
     let (mut proposal, dry_run, mut assessed) =
         assess(draft, proposer, intent.accept_loss, submit, &session, &charter, console).await?;
     let is_binding = preflight::is_required(&charter, &proposal);
-    let preflights = dry_run.shown(&charter, &proposal);
+    let preflights = dry_run.shown(&proposal);
     let (checked, blocks) = if is_binding {
         (dry_run.check(&proposal), dry_run.blocks(&proposal))
     } else {

@@ -123,8 +123,8 @@ impl DryRun {
     }
 
     /// Returns the results, evaluated against the loss that `proposal` accepts.
-    pub(crate) fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
-        let accepted = charter.accepted_loss(proposal);
+    pub(crate) fn shown(&self, proposal: &Proposal) -> Vec<pb::Preflight> {
+        let accepted = AcceptedLoss::of(proposal);
         self.results.iter().map(|signed| pb::Preflight::evaluated(signed, accepted)).collect()
     }
 

@@ -1,10 +1,11 @@
 //! The charter's limits: the rates, cooldowns and retry caps of an action, and the rules' values.
 
-use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, Limited};
+use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, FAILOVER_LOSS_RULE, Limited};
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::Scope;
+use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::{Class, Kind};
 
@@ -191,7 +192,11 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
         let (rule, word) = (line.rule.as_str(), line.value.as_str());
         let is_no_quorum = rule == "quorum" && charter.quorum_named(&line.value).is_none();
         let follows_roster = rule == "ban-cap" && word == BAN_CAP_FAULTS && charter.is_v3();
-        if !(is_valid(rule, word) || follows_roster) || (is_no_quorum && charter.is_v2()) {
+        let is_no_loss = rule == FAILOVER_LOSS_RULE && word.parse::<Loss>().is_err();
+        if !(is_valid(rule, word) || follows_roster)
+            || (is_no_quorum && charter.is_v2())
+            || (is_no_loss && charter.is_v5())
+        {
             return Err(NumberRefused::Rule {
                 rule: line.rule.to_string(),
                 word: line.value.to_string(),
