@@ -101,8 +101,8 @@ Examples:
   quorate agent cure nospace-alarm
   quorate agent cure read-only --config prod/agent-n1/agent.toml --dry-run
 
-The command comes from this host's files, and runs with your rights. Nothing runs unless the member
-shows that cause now.")]
+The command comes from this host's files. Root runs it as the user who owns them. Nothing runs
+unless the member shows that cause now.")]
     Cure(cure::CureArgs),
     /// Let this host's member start once on a disk that its gate cannot identify
     #[command(after_help = "\

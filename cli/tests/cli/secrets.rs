@@ -1,7 +1,7 @@
 //! Commands stay on their hosts, and in files that only their owner can read.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use crate::support::{quorate, text};
 
@@ -69,4 +69,19 @@ fn a_cure_runs_from_the_hosts_own_file_and_only_while_its_cause_applies() {
     assert!(cure(&["sealed"]).contains("has run") && !sealed.exists());
     let arguments = fs::read_to_string(directory.path().join("data/arguments")).expect("a file");
     assert!(arguments.matches("/bin/sh").count() == 2 && !arguments.contains("hunter2"));
+}
+
+#[test]
+#[ignore = "needs root"]
+fn root_runs_a_cure_as_the_user_who_can_edit_it() {
+    let directory = deployment();
+    fs::write(directory.path().join("data/sealed"), "").expect("a file");
+    let mut chown = quorate_harness::process::isolated("chown");
+    assert!(chown.args(["-R", "65534", text(directory.path())]).status().expect("chown").success());
+    let config = directory.path().join("prod/agent-n1/agent.toml");
+    assert!(
+        quorate(&["agent", "cure", "sealed", "--config", text(&config)]).good().contains("has run")
+    );
+    let written = fs::metadata(directory.path().join("data/arguments")).expect("a file");
+    assert_eq!(written.uid(), 65534);
 }

@@ -1,8 +1,10 @@
 //! `quorate agent cure`: runs the cure of a cause from this host's own files.
 
 use std::io;
-use std::path::PathBuf;
-use std::process::Command;
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use clap::Args;
 use quorate_node::app::{Cure, find_cure};
@@ -56,7 +58,24 @@ impl View for CureView {
     }
 }
 
+/// Runs this command again as the user who owns `config`, if the caller is root. That user is often the
+/// member's own, and could otherwise write a command that root runs.
+fn leave_root(config: &Path) -> Result<(), Failure> {
+    let mut places = [file::parent(config), config].into_iter().filter_map(|it| it.metadata().ok());
+    let owner = places.find(|it| it.uid() != 0).filter(|_| rustix::process::geteuid().is_root());
+    let Some(owner) = owner else { return Ok(()) };
+    // Any other variable may hold one of root's secrets.
+    let is_kept = |name: &str| ["PATH", "LANG"].contains(&name) || name.starts_with("QUORATE_");
+    let kept = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_kept));
+    let mut again = Command::new("/proc/self/exe");
+    again.arg0("quorate").args(std::env::args_os().skip(1)).env_clear().envs(kept);
+    let why = again.uid(owner.uid()).gid(owner.gid()).stdin(Stdio::null()).exec();
+    Err(Failure::file(config, format!("cannot become its owner: {why}"))
+        .help("run this as the agent's user"))
+}
+
 pub(super) async fn cure(args: &CureArgs, env: &Env) -> CommandResult {
+    leave_root(&args.config)?;
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let (member, cause) = (config.member.to_string(), args.cause.clone());
