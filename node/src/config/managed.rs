@@ -30,6 +30,13 @@ impl GatedMember {
         Ok(Service::leaving(config.remains()).filter(|_| needs_gate).map(Self))
     }
 
+    /// Returns a member that needs its gate only for its data, such as Redis. Arming does not restart it.
+    pub async fn with_data(config: &Config) -> Option<Self> {
+        let service = Service::leaving(config.remains())?;
+        let has_data = crate::systems::is_gated_system(&service.command().await.ok()?);
+        has_data.then_some(Self(service))
+    }
+
     /// Checks that the next start will pass the gate, and that the agent's own command has a program.
     pub async fn check_start(&self) -> Result<(), String> {
         let service = &self.0;

@@ -4,7 +4,7 @@
 //! It leaves out the refusals that end by themselves, such as an old head.
 
 use quorate_attest::mutant;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 use quorate_platform::blocking;
 
 use super::decide::Gate;
@@ -34,22 +34,21 @@ pub(super) enum Planned {
 impl Planned {
     /// Returns the start that `action` makes of the member beside this agent, if it makes one.
     pub(super) fn by(action: &Action, readings: &Readings) -> Option<Self> {
-        use Kind::{PromoteReplay, RepairData, RestoreBackup, Resync, RollbackToHeight};
         let view = readings.view.borrow().clone();
         let own = view.history()?.charter().agent(&readings.name)?.member.clone();
-        let kind = action.kind;
-        if action.param("survivor") == Some(own.as_str()) {
-            return Some(Self::Alone);
+        let survivor = action.param("survivor").filter(|_| action.kind.touch() == Touch::Replace);
+        if let Some(survivor) = survivor {
+            return (survivor == own.as_str()).then_some(Self::Alone);
         }
-        let changes_data = [PromoteReplay, RepairData, RestoreBackup, Resync, RollbackToHeight];
-        if kind == Kind::Restart {
-            Some(Self::Restart)
-        } else if action.target.as_str().strip_prefix("member:") != Some(own.as_str()) {
-            None
-        } else if kind == Kind::Readmit {
-            Some(Self::Rejoin)
-        } else {
-            (kind == Kind::UnisolateMember || changes_data.contains(&kind)).then_some(Self::Return)
+        let is_other =
+            action.target.as_str().strip_prefix("member:").is_some_and(|it| it != own.as_str());
+        match action.kind.touch() {
+            // A wiped member stays stopped.
+            _ if is_other || action.kind == Kind::WipeMember => None,
+            Touch::Restart => Some(Self::Restart),
+            Touch::Rejoin => Some(Self::Rejoin),
+            Touch::Start | Touch::Replace => Some(Self::Return),
+            Touch::Nothing | Touch::Stop | Touch::Promote => None,
         }
     }
 }

@@ -259,7 +259,8 @@ impl Host<'_> {
 
     async fn install_gate(&self, member: Option<&GatedMember>) -> Result<(), Failure> {
         self.programs.install("arm").await?;
-        let Some(member) = member else { return Ok(()) };
+        let with_data = Box::pin(GatedMember::with_data(self.config)).await;
+        let Some(member) = member.or(with_data.as_ref()) else { return Ok(()) };
         let checked = Box::pin(member.check_start()).await;
         let checked = checked.and(Box::pin(quorate_node::gate::forecast_start(self.config)).await);
         checked.map_err(|why| refused(format!("cannot arm {}: {why}", self.config.member)))
