@@ -157,6 +157,18 @@ fn starts(proposal: &Proposal, served: LogTime) -> Vec<String> {
             ));
         }
     }
+    // Before the first start, the followers' files need not show a position.
+    let mut unstarted = ClusterReadings::new(members(), served);
+    for member in &members()[1..] {
+        let names = (proposal.origin.clone(), cluster(), proposal.executor[0].clone());
+        let unread = Reading { role: Some(Role::Follower), ..Reading::default() };
+        let note = ReadingNote::new(names, served, unread);
+        unstarted.insert(member, ReadingNote { source: Source::Memory, ..note });
+    }
+    let empty = Reading { role: Some(Role::Writer), copies: Some(0), ..Reading::at(Some(0)) };
+    if weigh::loss(&unstarted, &writer, Change::Start, &empty).loss != Loss::NONE {
+        violations.push("never-worse: the first start of a writer has a loss".to_owned());
+    }
     violations
 }
 

@@ -76,7 +76,9 @@ fn of_followers(all: &ClusterReadings, member: &MemberId, kept: &Reading) -> Los
     // A member of which nothing is known may hold all that the writer held.
     let has_fallen = last.position.is_some() && (kept.position.is_none() || ahead(&last).known > 0);
     let may_hold_more = has_fallen && writers().next().is_none();
-    let losses = others().map(|note| match note {
+    // A stopped member's files may show no position, also before its first start.
+    let is_read = |note: &&ReadingNote| runs(note) || note.reading.position.is_some();
+    let losses = others().map(|note| match note.filter(is_read) {
         Some(note) if is_at_risk(note) => ahead(&note.reading),
         None if may_hold_more => Loss::UNKNOWN,
         Some(_) | None => Loss::NONE,

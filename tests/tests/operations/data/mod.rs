@@ -139,8 +139,14 @@ fn a_redis_primary_with_wrong_data_does_not_replace_that_of_its_replicas() {
 
 #[test]
 #[ignore = "three minutes; needs redis-server"]
-fn redis_with_only_snapshots_loses_its_unsaved_writes_and_no_pings() {
+fn redis_with_only_snapshots_loses_unsaved_writes_only_by_a_vote_and_no_pings() {
     run("redis_snapshots", "");
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server"]
+fn arming_stops_no_primary_that_would_come_back_empty() {
+    run("redis_arm", "");
 }
 
 #[test]
