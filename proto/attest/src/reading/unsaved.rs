@@ -73,11 +73,13 @@ fn of_followers(all: &ClusterReadings, member: &MemberId, kept: &Reading) -> Los
         let is_outdated = !runs(note) && !data.is_related_to(&last) && !data.is_related_to(kept);
         data.role == Some(Role::Follower) && !is_kept_elsewhere && !is_outdated
     };
-    // A member of which nothing is known may hold all that the writer held.
-    let has_fallen = last.position.is_some() && (kept.position.is_none() || ahead(&last).known > 0);
+    // A member without a known position may hold all that the writer held.
+    let has_fallen = last.position > Some(0) && (kept.position.is_none() || ahead(&last).known > 0);
     let may_hold_more = has_fallen && writers().next().is_none();
-    // A stopped member's files may show no position, also before its first start.
-    let is_read = |note: &&ReadingNote| runs(note) || note.reading.position.is_some();
+    // A follower may show no position: while it loads, or before its first start.
+    let is_read = |note: &&ReadingNote| {
+        note.reading.position.is_some() || runs(note) && last.position.is_none()
+    };
     let losses = others().map(|note| match note.filter(is_read) {
         Some(note) if is_at_risk(note) => ahead(&note.reading),
         None if may_hold_more => Loss::UNKNOWN,
