@@ -392,8 +392,10 @@ impl Gate {
                 self.offline.spend(&authorization).map_err(|why| outdated.refusal(vec![why]))?,
             );
         }
-        // The agent may be stopped, or not have come to it yet.
-        if self.disk.launch.is_some() && !mutant::is("gate-leaves-the-mark") {
+        // The agent may be stopped, or not have come to it yet. A gate that fails open without a log does
+        // not know that the restriction has ended.
+        let is_known_free = self.disk.launch.is_some() && view.history().is_some();
+        if is_known_free && !mutant::is("gate-leaves-the-mark") {
             Marks::of(&self.config).remove().map_err(|source| Refusal::Place { source })?;
         }
         Ok(Some(Allowed {
