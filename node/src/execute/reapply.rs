@@ -38,6 +38,8 @@ pub struct Checks(BTreeMap<ProposalId, Check>);
 struct Check {
     at: LogTime,
     failure: Option<String>,
+    /// The measurement from before it was last applied, against which its effect shows.
+    before: Option<Prepared>,
 }
 
 /// A restriction that this agent keeps in force.
@@ -63,11 +65,12 @@ impl Checks {
 
     /// Records a check, and logs a new failure.
     fn note(&mut self, duty: &Duty<'_>, at: LogTime, failure: Option<String>) {
-        let before = self.0.remove(&duty.proposal).and_then(|check| check.failure);
-        if let Some(why) = failure.as_ref().filter(|_| failure != before) {
+        let check =
+            self.0.entry(duty.proposal).or_insert(Check { at, failure: None, before: None });
+        if let Some(why) = failure.as_ref().filter(|_| failure != check.failure) {
             tracing::warn!(token = %duty.token, why, "cannot enforce a restriction; retrying");
         }
-        self.0.insert(duty.proposal, Check { at, failure });
+        (check.at, check.failure) = (at, failure);
     }
 }
 
@@ -101,8 +104,10 @@ pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), 
     }
     if is_open(duty) {
         let plan = plan_of(&line.adapter, duty.action);
-        let failure = check(executor, &*adapter, duty, &plan).await?.err();
+        let mut before = checks.0.get_mut(&duty.proposal).and_then(|it| it.before.take());
+        let failure = check(executor, &*adapter, (duty, &plan), &mut before).await?.err();
         checks.note(duty, executor.clock.now(), failure);
+        checks.0.entry(duty.proposal).and_modify(|it| it.before = before);
     }
     Ok(())
 }
@@ -146,9 +151,15 @@ fn to_enforce<'a>(executor: &'a Executor, view: &'a View, now: LogTime) -> Optio
 async fn check(
     executor: &Executor,
     adapter: &dyn Adapter,
-    duty: &Duty<'_>,
-    plan: &Plan,
+    (duty, plan): (&Duty<'_>, &Plan),
+    before: &mut Option<Prepared>,
 ) -> Result<Result<(), String>, Halt> {
+    if before.is_none() && duty.was_applied {
+        // The journal forgets the entry once its proposal has expired.
+        let (cluster, token) = (executor.cluster.clone(), duty.token);
+        let first = executor.journal.with(move |it| it.entry(&cluster, token)?.prepared.clone());
+        *before = first.await?;
+    }
     let measure = executor.deadlines.measure;
     let prepared =
         match resolve::timeout(measure * 2, adapter.prepare(duty.action, plan, measure)).await {
@@ -165,7 +176,7 @@ async fn check(
         .journal
         .with(move |journal| journal.undos().find(|undo| undo.proposal == proposal).cloned());
     let armed = armed.await?;
-    let applied = armed.as_ref().map(|undo| &undo.prepared);
+    let applied = armed.as_ref().map(|undo| &undo.prepared).or(before.as_ref());
     if let Some(applied) = applied.or((!duty.is_ban()).then_some(&prepared))
         && !is_gone(adapter, applied, measure).await
     {
@@ -189,6 +200,7 @@ async fn check(
         let written = executor.journal.with(move |journal| journal.arm(&undo)).await?;
         written.map_err(JournalError::from)?;
     }
+    *before = Some(prepared.clone()).filter(|_| !duty.is_ban());
     Ok(apply(adapter, duty, (prepared, now), executor.deadlines.execute).await)
 }
 
