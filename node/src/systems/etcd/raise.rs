@@ -126,7 +126,8 @@ impl EtcdAdapter {
             let next = "check its owner, and ReadWritePaths= in the agent's unit";
             format!("the agent cannot write {}: {why}; {next}", member.display())
         })?;
-        if wal::member_id(&log).is_none() {
+        // An agent that cannot read the store either says nothing about what the gate can read.
+        if wal::member_id(&log).is_none() && self.store.summary().await.is_ok() {
             return Err(format!(
                 "{} holds no log that the agent can read; give wal-dir in the start command, and \
                  mount it into a container under the same path",
