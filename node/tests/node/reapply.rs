@@ -185,16 +185,11 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
 }
 
 impl Site {
-    /// Returns an agent whose FAKE program measures its restriction, and which has imposed one of `kind`.
+    /// Returns an agent that has imposed a restriction of `kind`, by the log, through the FAKE program.
     fn restricted(kind: Kind, params: &[&str]) -> Self {
         let mut site = Self::new();
-        let program =
-            PROGRAM.replace("\"effect\":\"effective\"", "\"effect\":\"'$effect'\"").replace(
-                "case $request",
-                "effect=effective; [ $listed = yes ] || effect=ineffective\ncase $request",
-            );
         let table = format!(
-            "[adapter.exec]\nkinds = [\"{kind}\"]\ncommand = [\"sh\", \"-c\", '''{program}''', {:?}]",
+            "[adapter.exec]\nkinds = [\"{kind}\"]\ncommand = [\"sh\", \"-c\", '''{PROGRAM}''', {:?}]",
             site.directory.path()
         );
         site.stage.executor.adapters = Adapters::none().with(configured(kind, &table));
@@ -221,8 +216,9 @@ impl Site {
 async fn an_isolation_or_a_halt_is_imposed_again_until_it_is_lifted() {
     for (kind, lift) in [(Kind::IsolateMember, Kind::UnisolateMember), (Kind::Halt, Kind::Resume)] {
         let mut site = Site::restricted(kind, &[]);
+        assert!(site.outlasts_restart().await, "{kind}");
         site.after(20).await;
-        assert!(site.executed().is_empty(), "{kind} is still in effect");
+        assert_eq!(site.executed().len(), 1, "{kind} is still in effect");
         site.execute_on("n2", 2, Kind::Redistribute, &[]);
         assert!(site.outlasts_restart().await, "{kind}");
         site.execute_on("n1", 3, lift, &[]);

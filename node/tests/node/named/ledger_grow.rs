@@ -192,7 +192,7 @@ async fn the_clean_up_of_a_join_that_never_began_deletes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_left_alone() {
+async fn a_seat_that_would_crash_is_refused() {
     let dead = DeadCluster::new(RESTS).await;
     add_blocks(&dead, 30).await;
     let (survivor, action) = (dead.beside("n1", &Permits::default(), ""), dead.reseat());
@@ -201,9 +201,18 @@ async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_le
     assert_eq!((preflight.position, survivor.roles().position(SOON).await), (Some(45), Some(45)));
     let words = "n3 had 2 more blocks of vault 1/10";
     assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
-    let before = prepared(&*survivor, &action).await;
-    assert_eq!(unmet(&before), "catch-up");
-    let verdict = reseat(&dead, SOON).await;
+    assert_eq!(unmet(&prepared(&*survivor, &action).await), "catch-up");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seat_that_crashes_unpredicted_is_ineffective_and_the_survivor_is_left_alone() {
+    let dead = DeadCluster::new(RESTS).await;
+    let (survivor, before, ..) = kept(&dead, "", &dead.reseat()).await;
+    let seat = dead.beside("n2", &Permits::default(), "");
+    let ready = prepared(&*seat, &dead.reseat()).await;
+    add_blocks(&dead, 30).await;
+    seat.execute(&ready, &order(SOON)).await;
+    let verdict = seat.verify(&ready, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     assert!(verdict.difference.contains("crashes"), "{verdict:?}");
     let running = dead.survivor.supervisor.find();
