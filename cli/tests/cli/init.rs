@@ -81,10 +81,13 @@ fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_kee
 }
 
 #[test]
-fn a_users_own_command_goes_behind_the_gate_once_its_data_directory_is_known() {
+fn a_users_own_command_goes_behind_the_gate_which_learns_its_data_directory() {
     let own = ["--command", "etcd --config-file /srv/{member}.yaml"];
     let (said, config) = configured("etcd", &own);
-    assert_eq!(command_of(&config), "etcd --config-file /srv/n2.yaml");
+    assert!(command_of(&config).ends_with("/agent.toml -- etcd --config-file /srv/n2.yaml"));
+    assert_eq!(config.gate.directory, None);
+    let (_, config) = configured("process", &["--command", "redis-server {member}.conf"]);
+    assert!(command_of(&config).ends_with("/agent.toml -- redis-server n2.conf"));
     assert!(said["warnings"].to_string().contains("without --data-dir"), "{said}");
     let (_, config) = configured("etcd", &[&own[..], &["--data-dir", "/srv/{member}"]].concat());
     assert!(command_of(&config).ends_with(" -- etcd --config-file /srv/n2.yaml"));
