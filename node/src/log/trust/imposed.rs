@@ -52,9 +52,10 @@ impl Restriction {
             return is_same && !is_mode(later.action.kind);
         }
         let (own, other) = (self.action.param("mode"), later.action.param("mode"));
-        let is_same = match later.action.kind {
-            Kind::Resume => own.is_none() || other.is_none() || own == other,
-            kind => own == other && kind == self.action.kind,
+        let is_same = if later.action.kind == Kind::Resume {
+            own.is_none() || other.is_none() || own == other
+        } else {
+            own == other && later.action.kind == self.action.kind
         };
         is_mode(later.action.kind) && is_same
     }
@@ -126,10 +127,9 @@ impl Imposed {
         let Some(known) = self.0.iter().find(|it| it.proposal == report.proposal).cloned() else {
             return;
         };
-        let imposes = match known.action.kind {
-            Kind::IsolateMember => fencing::closed_by(&known.action).is_err(),
-            kind => is_mode(kind) && kind != Kind::Resume,
-        };
+        let kind = known.action.kind;
+        let imposes = kind == Kind::IsolateMember && fencing::closed_by(&known.action).is_err()
+            || is_mode(kind) && kind != Kind::Resume;
         // Even a lift that may have failed counts, because imposing it again would defy the operators.
         let is_done = if imposes {
             report.effect == Effect::Effective
@@ -145,7 +145,7 @@ impl Imposed {
                 it.agents.insert(report.agent.clone());
             } else if it.yields_to(&known, charter) {
                 // Each host has its own modes.
-                it.agents.retain(|agent| is_mode(known.action.kind) && *agent != report.agent);
+                it.agents.retain(|agent| is_mode(kind) && *agent != report.agent);
             }
         }
     }

@@ -86,6 +86,8 @@ pub(crate) fn command(report: &ClusterReport) -> String {
     report.verdict().command.unwrap_or_default()
 }
 
+type Change = fn(&mut MemberReport);
+
 #[test]
 fn two_lost_hosts_are_an_outage_as_soon_as_their_agents_are_silent() {
     // The lost members' readings are still fresh, and the survivor may not have noticed yet.
@@ -387,7 +389,7 @@ fn a_member_works_only_on_a_fresh_positive_reading_that_nothing_contradicts() {
         health.trouble = Trouble::new(cause, "it fails", "repair it");
         one.health = Some(health);
     }
-    let changes: [(fn(&mut MemberReport), &str); 6] = [
+    let changes: [(Change, &str); 6] = [
         (|one| one.note.as_mut().unwrap().reading.participating = None, "is not known to keep up"),
         (|one| one.note.as_mut().unwrap().observed = at(LOSS), "has no fresh reading"),
         (|one| one.answers = Some(false), "does not answer"),
