@@ -141,7 +141,7 @@ fn a_member_whose_timeline_number_was_used_twice_does_not_rejoin() {
     let promoted = site.hosts().command(0, &words).output().expect("postgres runs");
     assert!(site.path("quorate/agent-n1/member/pg_wal/00000002.history").exists(), "{promoted:?}");
 
-    site.approve("unisolate-member member:n1", &[]);
+    site.approve("unisolate-member member:n1 --accept-loss any", &["ben"]);
     site.wait("the rejoin fails", || {
         site.newest("unisolate-member").contains("another promotion has used the timeline number")
     });
