@@ -237,6 +237,15 @@ async fn a_mode_ends_only_on_the_hosts_that_resume_and_keeps_its_end() {
 }
 
 #[tokio::test]
+async fn a_host_that_missed_its_clusters_resume_does_not_halt_it_again() {
+    let mut site = Site::restricted(Kind::Halt, &[]);
+    let resume = site.world.proposal(Kind::Resume, "cluster:demo", &["n2", "n3"], &[]);
+    let index = site.world.decide(&resume, None);
+    site.report((2, index), [Effect::Effective; 2]);
+    assert!(!site.outlasts_restart().await);
+}
+
+#[tokio::test]
 async fn a_closed_gate_is_not_imposed_again() {
     assert!(!Site::restricted(Kind::IsolateMember, &["gate closed"]).outlasts_restart().await);
 }

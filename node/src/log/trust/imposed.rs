@@ -140,12 +140,15 @@ impl Imposed {
             // Its rollback reports `effective` too.
             self.retain(|it| it.proposal != known.proposal);
         }
+        // Each host has its own modes, but one that was away must not halt a cluster that has resumed.
+        let resumes_all =
+            kind == Kind::Resume && known.action.target.as_str().starts_with("cluster:");
+        let is_own_mode = is_mode(kind) && !resumes_all;
         for it in Arc::make_mut(&mut self.0).iter_mut().filter(|_| is_done) {
             if imposes && it.proposal == known.proposal {
                 it.agents.insert(report.agent.clone());
             } else if it.yields_to(&known, charter) {
-                // Each host has its own modes.
-                it.agents.retain(|agent| is_mode(kind) && *agent != report.agent);
+                it.agents.retain(|agent| is_own_mode && *agent != report.agent);
             }
         }
     }
