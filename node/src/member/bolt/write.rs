@@ -8,11 +8,16 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
+use rustix::io::Errno;
 
 use super::{BRANCH, Bolt, HEADER, LEAF, bytes, checksum, count_page, damaged, newest, size};
 
+/// The time in which a program that was told to stop gives up its lock.
+const LOCK_MAX: Duration = Duration::from_secs(60);
+const LOCK_POLL: Duration = Duration::from_millis(20);
 const META: u16 = 4;
 /// In place of the free list's page, this makes bbolt find the free pages when it opens the file.
 const NO_FREE_LIST: u64 = u64::MAX;
@@ -31,7 +36,17 @@ impl Transaction {
     /// Opens the file, and waits for the lock that bbolt holds while a program uses it.
     pub(crate) fn begin(path: &Path) -> io::Result<Self> {
         let file = File::options().read(true).write(true).open(path)?;
-        flock(&file, FlockOperation::LockExclusive)?;
+        let began = Instant::now();
+        while let Err(why) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            if why != Errno::WOULDBLOCK {
+                return Err(why.into());
+            }
+            if began.elapsed() >= LOCK_MAX {
+                let why = "another process holds the store; stop it, and start the member again";
+                return Err(io::Error::other(why));
+            }
+            std::thread::sleep(LOCK_POLL);
+        }
         let (meta, metadata) = (newest(&file)?, file.metadata()?);
         if meta.end > metadata.len() / meta.page_size {
             return Err(damaged("it ends before its last page"));

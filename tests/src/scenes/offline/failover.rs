@@ -144,10 +144,9 @@ pub(in crate::scenes) fn suspended_host(chance: Seed) -> Vec<String> {
         "[[peer]]\nmember = \"n2\"\nprobe = \"process:///n2.pid\"\n\
          [adapter.fence.devices.n2]\nagent = {device:?}\n"
     );
-    match execute(&hosts, "n1", &tables, &decision) {
-        Answer::RefusedPrecondition => Vec::new(),
-        answer => vec![format!("one-writer: the fence of a suspended machine is {answer}")],
-    }
+    let answer = execute(&hosts, "n1", &tables, &decision);
+    let violation = format!("one-writer: the fence of a suspended machine is {answer}");
+    Vec::from_iter((answer != Answer::RefusedPrecondition).then_some(violation))
 }
 
 /// A FAKE former primary, whose `demote` deletes its data, returns after a failover (*last-copy*).
