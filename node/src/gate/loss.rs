@@ -21,6 +21,7 @@ use super::disk::as_owner;
 use crate::action::{Permits, Precondition, Unsaved};
 use crate::adapters::Adapters;
 use crate::config::Config;
+use crate::host::shut_out::ShutOut;
 use crate::reading::{Forecast, MemberMemory};
 
 /// The name of the check that a stop or a start loses no data.
@@ -105,6 +106,13 @@ pub(crate) async fn read_unless_current(
     {
         let copies = disk.copies.or(note.reading.copies);
         (note.source, note.reading) = (Source::Disk, Reading { copies, ..disk });
+        all.insert(own, note);
+    }
+    // A run by hand since it was shut out may have waited for no other copy.
+    let shut_out = adapters.agent().data_dir().ok().and_then(ShutOut::read);
+    let has_run = shut_out.is_some_and(|it| it.has_run);
+    if let Some(mut note) = all.of(own).filter(|_| has_run).cloned() {
+        note.reading.copies = None;
         all.insert(own, note);
     }
 }

@@ -116,8 +116,12 @@ impl Info {
         self.is("aof_enabled", "1")
     }
 
+    pub(super) fn has_failed_to_log(&self) -> bool {
+        self.is("aof_last_write_status", "err")
+    }
+
     pub(super) fn has_failed_to_save(&self) -> bool {
-        self.is("rdb_last_bgsave_status", "err") || self.is("aof_last_write_status", "err")
+        self.is("rdb_last_bgsave_status", "err") || self.has_failed_to_log()
     }
 
     /// Returns the time of its last save or else of its start, if its snapshot holds all its data.

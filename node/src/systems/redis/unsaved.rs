@@ -20,7 +20,9 @@ const ON_SIGTERM: &str = "shutdown-on-sigterm";
 impl Reader {
     /// Returns nothing if the member keeps all that it holds.
     pub(super) async fn unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
-        let (settings, _) = self.settings().await.ok()?;
+        let Some((settings, _)) = self.settings().await.ok() else {
+            return self.unreadable(stops, deadline).await;
+        };
         let asked = Info::ask_with(self.own.as_ref()?, &[SAVE_POINTS, ON_SIGTERM], deadline / 2);
         let info = asked.await.ok();
         if info.as_ref().is_some_and(|it| !stops || keeps_all_at_stop(it, &settings)) {
@@ -33,20 +35,22 @@ impl Reader {
         if !is_running && role != Some(Role::Writer) {
             return None;
         }
-        let peers = self.ask_peers(deadline / 2).await.into_iter();
-        let others = BTreeMap::from_iter(peers.map(|(member, _, info)| (member, reading(&info))));
+        let others = self.others(deadline).await;
         let has_replicas = others.values().any(|it| it.role == Some(Role::Follower));
         let (kept, cause) = match self.files().await {
             Some((_, directory)) if !is_running => {
                 self.stopped((settings, directory), has_replicas).await?
             }
-            None if !is_running => return None,
+            None if !is_running => return self.unreadable(stops, deadline).await,
             Some(_) | None => {
                 let kept = self.read_stopped(None).await.unwrap_or_default();
                 (kept, "a stop would not save its newest writes".to_owned())
             }
         };
         let cure = match &info {
+            Some(it) if it.has_failed_to_save() => {
+                "repair its disk, so that it can save".to_owned()
+            }
             Some(_) => "let it save when it stops, with `CONFIG SET save '3600 1'`".to_owned(),
             None => promotion(&others),
         };
@@ -54,6 +58,31 @@ impl Reader {
             if role == Some(Role::NotApplicable) { it.reading(role) } else { reading(&it) }
         });
         Some(Unsaved { kept: Reading { role, ..kept }, is_running, held, others, cause, cure })
+    }
+
+    /// Answers for a member whose files cannot be found. A decision does not restart a silent primary that
+    /// had unsaved writes. A gate still opens, because it cannot tell an orderly stop from a crash.
+    async fn unreadable(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
+        if !stops
+            || !self.had_unsaved_data().await
+            || Info::ask(self.own.as_ref()?, deadline / 2).await.is_ok()
+        {
+            return None;
+        }
+        let role = self.configured_role().await.filter(|role| *role == Role::Writer)?;
+        let others = self.others(deadline).await;
+        Some(Unsaved {
+            kept: Reading { role: Some(role), ..Reading::default() },
+            cause: "it had unsaved writes, and its agent cannot find its last save".to_owned(),
+            cure: promotion(&others),
+            others,
+            ..Unsaved::default()
+        })
+    }
+
+    async fn others(&self, deadline: Duration) -> BTreeMap<MemberId, Reading> {
+        let peers = self.ask_peers(deadline / 2).await.into_iter();
+        peers.map(|(member, _, info)| (member, reading(&info))).collect()
     }
 
     async fn has_process(&self) -> bool {
@@ -105,6 +134,9 @@ impl Reader {
 
 /// Returns whether the running server has saved everything, or does so on SIGTERM.
 fn keeps_all_at_stop(info: &Info, settings: &Settings) -> bool {
+    if info.has_log() {
+        return !info.has_failed_to_log();
+    }
     let value = |name: &str| info.setting(name).or_else(|| settings.get(name));
     let is_told =
         |word: &str| value(ON_SIGTERM).is_some_and(|it| it.split(' ').any(|it| it == word));
