@@ -72,6 +72,10 @@ impl Trial<'_> {
         }
         self.cut.push(host);
         self.note_fault(Some(Event::LaggingMember));
+        // Automation accepts no loss, so this writer goes on alone until the operators replace it.
+        if self.is_writer_cut && self.testbed.events.contains(&Event::AsynchronousReplicas) {
+            return self.write(&[host]);
+        }
         let others = Vec::from_iter(self.testbed.running().into_iter().filter(|it| *it != host));
         let before = self.running_readings(&others);
         self.testbed.reported = self.advance(&others, 1)?;
