@@ -24,7 +24,7 @@ const REPLAYED: [&[u8]; 2] = [
 ];
 /// A FAKE etcd, which puts those files in place and runs on.
 const FAKE: &str = r#": "$@"; cp replayed.db member/snap/db; cp replayed.wal member/wal/*.wal
-touch member/snap/0000000000000002-000000000000000a.snap; exec sleep 60"#;
+touch member/snap/0000000000000003-000000000000000c.snap; exec sleep 60"#;
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let replicas = Replicas::found(chance, |_| {});
