@@ -332,6 +332,10 @@ impl Trial<'_> {
         self.testbed.lab.enable_agents()?;
         self.testbed.boot_last_copies()?;
         let (mut disks, began) = (self.surviving_disks(), now_ms());
+        // An asynchronous writer that stays cut off is out of reach. Its return must keep its last writes.
+        if is_failing_over && self.testbed.events.contains(&Event::AsynchronousReplicas) {
+            disks.retain(|host, _| !self.cut.contains(host));
+        }
         let backup = self.testbed.data_backup.clone().filter(|_| disks.is_empty());
         let is_restore = backup.is_some() || self.testbed.are_stores_erased;
         let mut end = Operator::new(&mut self.testbed, self.limit).pursue(goal);
