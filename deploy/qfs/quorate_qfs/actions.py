@@ -41,14 +41,16 @@ class Bridge:
         self.min_active, self.copy_shard = min_active, copy_shard
         directory.mkdir(mode=0o750, parents=True, exist_ok=True)
         (directory / "archives").mkdir(mode=0o700, exist_ok=True)
+        # The descriptor stays open, and so the lock is held, until the process ends.
+        self.folder = os.open(directory, os.O_RDONLY)
         try:
-            # The descriptor stays open, and so the lock is held, until the process ends.
-            fcntl.flock(os.open(directory, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(self.folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
             raise RuntimeError(f"another engine uses {directory}; stop it or choose another") from error
         self._retire_journal()
         (directory / REPLAYED).unlink(missing_ok=True)
         self.live = Store(new_engine(), directory / JOURNAL)
+        os.fsync(self.folder)
         # `lock` guards the live engine and is held briefly; `acting` is held for a whole action.
         self.lock, self.acting = threading.RLock(), threading.Lock()
         self.halted = {mode for mode in MODES if (directory / f"halt-{mode}").exists()}
@@ -82,6 +84,8 @@ class Bridge:
             elif op == "resume":
                 flag.unlink(missing_ok=True)
                 self.halted.discard(mode)
+            if op in ("halt", "resume"):
+                os.fsync(self.folder)
             return {"halted": mode in self.halted}
 
     def _snapshot(self, name: str) -> tuple[Any, dict[str, Any]]:
@@ -269,9 +273,11 @@ class Bridge:
         store = self.replayed
         if store is None or self.replay is None or store.state_hash() != state_hash:
             raise Refused(f"no finished replay has the hash {state_hash}")
+        os.fsync(store.journal.fileno())
         with self.lock:
             self._retire_journal()
             (self.directory / REPLAYED).rename(self.directory / JOURNAL)
+            os.fsync(self.folder)
             self.live.journal.close()
             self.live, self.replayed, self.damaged_before = store, None, set()
             self.replay = {**self.replay, "promoted": True}

@@ -53,7 +53,12 @@ class Store:
         self.trusted_nodes: set[str] = set()
 
     def change(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> tuple[Any, list[str]]:
-        """Applies and journals a change. Returns its result and the ids of the engine's events."""
+        """Applies a change and journals it durably. Returns its result and the ids of the engine's events."""
+        changed = self._record(name, args, kwargs)
+        os.fsync(self.journal.fileno())
+        return changed
+
+    def _record(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> tuple[Any, list[str]]:
         # The engine may alter its arguments, so they are serialised first.
         named = {key: encode(value) for key, value in kwargs.items()}
         call = json.dumps({"name": name, "args": [encode(it) for it in args], "kwargs": named}, default=str)
@@ -95,7 +100,7 @@ class Store:
             raise ValueError(f"journal version {entry.get('version')} is unknown; use the bridge that wrote it")
         call = entry["call"]
         kwargs = {key: decode(value) for key, value in call["kwargs"].items()}
-        _, events = self.change(call["name"], [decode(it) for it in call["args"]], kwargs)
+        _, events = self._record(call["name"], [decode(it) for it in call["args"]], kwargs)
         if events == entry["events"]:
             return None
         return f"{call['name']} did not give the event {' '.join(entry['events'])}"
