@@ -235,6 +235,8 @@ impl Losses {
         state.has_replaced_lost =
             asker == Asker::Automation && state.members[old].host == Host::Lost;
         state.members[old] = Member { host: Host::Fenced, ..Member::default() };
+        // A standby's position is that of its flushed log, and a promotion replays nothing else.
+        state.members[at].disk = kept;
         (state.primary, state.failed_over) = (at, Some(asker));
         Some(())
     }
