@@ -149,8 +149,9 @@ fn unnamed_cause(records: &Records) -> Option<String> {
     if let Some(text) = records.unshown.first() {
         return Some(format!("`status` does not show {text}"));
     }
-    let (cause, all) = (records.fault.cause.as_ref()?, &records.notifications);
-    let page = all.iter().find(|it| it.state == "not-serving")?;
+    let ((cause, cured), all) = (records.fault.cause.as_ref()?, &records.notifications);
+    // An outage may outlast its cause, and a later page can only say what is left.
+    let page = all.iter().find(|it| it.state == "not-serving" && it.at <= *cured)?;
     let is_named = all.iter().any(|it| it.member_causes.split(' ').any(|word| word == cause));
     (!is_named).then(|| format!("the page does not give the cause {cause}: {}", page.summary))
 }

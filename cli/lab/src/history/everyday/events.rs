@@ -112,8 +112,9 @@ fn look(twins: &Twins, records: &mut Records, wait: Duration) -> (Page, String) 
     (page, text)
 }
 
+/// Call it just before the cure.
 fn require_cause(page: &Page, cause: &str, records: &mut Records) {
-    records.fault.cause = Some(cause.to_owned());
+    records.fault.cause = Some((cause.to_owned(), now_ms()));
     if !page.causes().any(|shown| shown == cause) {
         records.unshown.push(format!("the cause {cause}"));
     }

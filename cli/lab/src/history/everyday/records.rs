@@ -110,8 +110,8 @@ pub(super) struct Fault {
     pub hung: Option<(&'static str, u64)>,
     /// The member whose data was deleted.
     pub wiped: Option<&'static str>,
-    /// The word by which Quorate must name it.
-    pub cause: Option<String>,
+    /// The word by which Quorate must name it, and the time at which its cure began.
+    pub cause: Option<(String, u64)>,
     /// Whether only a restart cures the members.
     pub is_fatal: bool,
     /// The time after a power cut in which most hosts were back, and one was missing.

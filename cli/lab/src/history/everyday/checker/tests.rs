@@ -116,7 +116,9 @@ fn a_cold_start_is_excused_only_if_the_twin_needed_one() {
 #[test]
 fn status_and_the_page_must_name_the_cause() {
     let mut full = Records { notifications: vec![page(20, "status")], ..records(10..50, 10..50) };
-    full.fault.cause = Some("disk-full".to_owned());
+    full.fault.cause = Some(("disk-full".to_owned(), 19_000));
+    assert_eq!(broken(&full), "");
+    full.fault.cause = Some(("disk-full".to_owned(), 20_000));
     assert_eq!(broken(&full), "cause");
     full.notifications[0].member_causes = "busy disk-full".to_owned();
     assert_eq!(broken(&full), "");
