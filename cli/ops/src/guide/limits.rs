@@ -32,8 +32,9 @@ fn approved_loss(proposal: &Proposal, preflights: &[pb::Preflight]) -> AcceptedL
     let is_lossless = |preflight: &pb::Preflight| {
         preflight.loss.is_empty() && preflight.checks.iter().all(|check| check.name != "positions")
     };
-    // Before rules version 5, a text that states no loss accepts an unknown one.
-    let is_open_ended = proposal.kind.class() == Class::Irreversible
+    // A text that states no loss accepts an unknown one before rules version 5, or by `failover-loss`.
+    let kind = proposal.kind;
+    let is_open_ended = (kind.class() == Class::Irreversible || kind.touch().changes_data())
         && proposal.params(ACCEPT_LOSS_PARAM).next().is_none()
         && !(preflights.len() >= proposal.executor.len() && preflights.iter().all(is_lossless));
     if is_open_ended { AcceptedLoss::UpTo(Loss::UNKNOWN) } else { AcceptedLoss::of(proposal) }
@@ -155,6 +156,13 @@ mod tests {
             .checks
             .push(pb::PreflightCheck { name: "positions".to_owned(), ..Default::default() });
         assert!(limits.check(&rejoin, &unread).is_err());
+    }
+
+    #[test]
+    fn a_failover_that_states_no_loss_may_still_have_an_unknown_one() {
+        let failover = proposal(Kind::Failover, &[]);
+        assert!(accepting("0").check(&failover, &[]).is_err());
+        assert!(accepting("unknown").check(&failover, &[]).is_ok());
     }
 
     #[test]
