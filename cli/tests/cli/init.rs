@@ -60,6 +60,21 @@ fn a_generated_etcd_is_open_to_the_network_only_at_given_addresses_and_with_a_wa
 }
 
 #[test]
+fn an_added_etcd_gets_its_authority_and_one_that_is_described_again_stays_as_it_runs() {
+    let directory = tempfile::tempdir().expect("a directory");
+    init(directory.path(), "etcd", &[]).good();
+    let prod = directory.path().join("prod");
+    fs::remove_file(prod.join("cluster-kv.toml")).expect("the record");
+    for (cluster, is_new) in [("kv", false), ("db", true)] {
+        let words = ["join", "cluster", "--deployment", text(&prod), "--cluster", cluster];
+        quorate(&[&words[..], &["--adapter", "etcd", "--members", "n1,n2,n3"]].concat()).good();
+        let record = fs::read_to_string(prod.join(format!("cluster-{cluster}.toml")));
+        assert_eq!(record.expect("a record").contains("certificates = true"), is_new);
+        assert_eq!(prod.join(format!("members-{cluster}/client/tls.pem")).exists(), is_new);
+    }
+}
+
+#[test]
 fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_keeps_them() {
     let device =
         "--fence-agent /usr/sbin/fence_dummy --fence-option plug={member} --fence-option n3:plug=7";

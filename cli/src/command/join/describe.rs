@@ -92,8 +92,16 @@ impl View for WrittenView {
 
 /// Writes the description of a cluster.
 pub(super) fn cluster(mut args: DescribeArgs, env: &Env) -> CommandResult {
-    args.guarded.secure_by_default();
     let directory = args.deployment.directory(env)?;
+    let pinned = env.context().ok().and_then(|context| context.charter);
+    let mut charters = [directory.join("charter.leaf")].into_iter().chain(pinned);
+    let charter = charters.find_map(|path| files::read_charter(&path).ok());
+    let is_new = charter.as_ref().is_none_or(|it| it.cluster(&args.guarded.cluster).is_none());
+    let authority = tls::members::folder(&directory, &args.guarded.cluster);
+    // A new member must speak plain HTTP if the running ones do.
+    if is_new || authority.exists() {
+        args.guarded.secure_by_default();
+    }
     let port = args.agent_port.unwrap_or_else(|| next_agent_port(&directory));
     let (record, warnings) = Record::checked(&args.guarded, port)?;
     let cluster = &args.guarded.cluster;
@@ -104,6 +112,10 @@ pub(super) fn cluster(mut args: DescribeArgs, env: &Env) -> CommandResult {
         "quorate join approve REQUEST... --key KEY --key KEY".to_owned(),
     ];
     let file = record.write(&directory)?;
+    let needs_authority = is_new && args.guarded.makes_certificates() && !authority.exists();
+    if let Some(charter) = charter.filter(|_| needs_authority) {
+        tls::members::create(&authority, &charter.origin.network)?;
+    }
     env.succeed(&WrittenView {
         file,
         charter: None,
