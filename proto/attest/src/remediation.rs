@@ -172,7 +172,7 @@ kinds! {
     // kind                word                  class         voters     target  executors   touch    outage               undo
     Restart = 0,           "restart",            Local,        Observers, Member, Own,        Restart, Brief,               None;
     RestartDependency = 1, "restart-dependency", Local,        Observers, Any,    Own,        Nothing, Brief,               None;
-    ResetPeers = 2,        "reset-peers",        Local,        Observers, Member, Own,        Nothing, Brief,               None;
+    ResetPeers = 2,        "reset-peers",        Local,        Observers, Member, Own,        Restart, Brief,               None;
     CleanDisk = 3,         "clean-disk",         Local,        Observers, Member, Own,        Nothing, Brief,               None;
     SetLimits = 4,         "set-limits",         Local,        Observers, Any,    Own,        Nothing, Brief,               None;
     RepairNetwork = 5,     "repair-network",     Local,        Observers, Any,    OwnOrAll,   Nothing, Brief,               None;
@@ -285,6 +285,13 @@ mod tests {
             assert_eq!(kind.as_str().parse(), Ok(*kind));
         }
         assert_eq!(Kind::ALL.len(), 35);
+    }
+
+    #[test]
+    fn the_kinds_that_restart_a_chain_node_are_weighed_as_restarts() {
+        for kind in [Kind::Restart, Kind::ResetPeers, Kind::ForceViewChange] {
+            assert_eq!(kind.touch(), Touch::Restart, "{kind}");
+        }
     }
 
     #[test]
