@@ -94,6 +94,8 @@ pub async fn apply_shared(
 fn signers_needed(charter: &Charter) -> String {
     if charter.has_parties() {
         format!("operators of {} parties", charter.party_quorum())
+    } else if charter.full_operators().count() > 3 {
+        "more than half of the operators".to_owned()
     } else {
         "two operators".to_owned()
     }

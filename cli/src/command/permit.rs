@@ -110,7 +110,7 @@ pub(crate) struct ApplyArgs {
     /// Configuration file of the member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// The notes from `permit sign`, by two operators [default: those signed with --share]
+    /// The notes from `permit sign`, one per operator [default: those signed with --share]
     #[arg(value_name = "NOTE")]
     notes: Vec<PathBuf>,
 }
@@ -197,8 +197,8 @@ pub(super) fn request(
     let apply = ["quorate", "permit", "apply", "--config", &path];
     env.printer.say_lines(format!(
         "gate: {} waits{} for the coordinators, for peer statements or for a permit.\n\
-         Two operators, or with parties those of a quorum, each run this with --context NAME or \
-         --key FILE, and save the output:\n  {}\n\
+         More than half of the operators and at least two, or with parties those of a quorum, each \
+         run this with --context NAME or --key FILE, and save the output:\n  {}\n\
          If any coordinator answers, they can add --share instead, and you leave out the files.\n\
          Then, on this host:\n  {} {PERMIT_REQUEST_END}",
         config.member,
