@@ -191,6 +191,15 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         Ok(())
     }
 
+    /// Returns the files with which a validator signs and remembers what it has signed. They outlast
+    /// every replacement of its data.
+    ///
+    /// # Errors
+    /// They are lost or outdated, so a start could sign twice. The text names the next step.
+    async fn signing_files(&self, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(Vec::new())
+    }
+
     /// Returns the further directories whose contents are replaced together with the main one's.
     async fn other_data(&self) -> Result<Vec<OtherData>, String> {
         Ok(Vec::new())

@@ -1,6 +1,6 @@
 //! The witness and the preconditions of an action on a member's data. Nothing here changes anything.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
@@ -18,6 +18,7 @@ use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRef
 use crate::host::disk_identity::resolved;
 use crate::host::join::join_all;
 use crate::probe::{self, Presence};
+use crate::remediations::restart::SIGNING_STATE;
 
 /// The measurement that holds the position which the member must reach on its new data.
 pub(super) const EXPECTED: &str = "expected-position";
@@ -128,6 +129,8 @@ impl Data {
             let (directory, action) = (self.directory.clone(), action.clone());
             let links = on_a_thread(move || Ok(links::condition(&directory, &action))).await;
             found.preconditions.extend(links.map_err(PrepareRefused::no_witness)?);
+            let lost = self.signing_files(&request, deadline).await.err();
+            found.preconditions.extend(lost.map(|why| Precondition::of(SIGNING_STATE, Err(why))));
             self.forecast(&request, kept, &mut found).await;
         }
         // A wipe or a promotion only renames, so it works on a full volume.
@@ -139,6 +142,18 @@ impl Data {
         found.preconditions.push(Precondition::of("place", Ok(place)));
         found.estimate = Some(estimate(bytes));
         Ok((witness, found))
+    }
+
+    /// Returns the validator's files that the new data takes over. A wipe starts nothing, and keeps none.
+    pub(super) async fn signing_files(
+        &self,
+        request: &Request,
+        deadline: Duration,
+    ) -> Result<Vec<PathBuf>, String> {
+        match self.system.guarded.reader().filter(|_| *request != Request::Wipe) {
+            Some(reader) => reader.signing_files(deadline).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     fn origin_warning(&self, backup: &Backup) -> Option<String> {

@@ -65,10 +65,14 @@ impl Data {
                 self.member
             ));
         };
-        let job = Job { request, prepared, order, swap, kept, end };
+        let mut job = Job { request, prepared, order, swap, kept, signing: Vec::new(), end };
         if let Request::Replay { expected, .. } = &job.request {
             return self.replay(&job, self.replayed(expected)).await;
         }
+        job.signing = match self.signing_files(&job.request, ASK).await {
+            Ok(files) => files,
+            Err(why) => return Execution::refused(why),
+        };
         let Some(service) = &self.service else {
             return Execution::refused(format!("configure {MANAGERS}"));
         };
@@ -154,6 +158,8 @@ impl Data {
         service.stop().await?;
         // The download took time, in which a member that is declared dead may have come back.
         Precondition::require(&self.silent(&prepared.action, ASK).await)?;
+        let signing = job.signing.clone();
+        job.step("keep the signing state in", move |swap| swap.carry(&signing)).await?;
         job.step("install", |swap| swap.install().and_then(|()| swap.commit())).await?;
         let kept = format!("the old data is in {}", job.swap.old_data().display());
         if job.request == Request::Wipe {
@@ -187,8 +193,11 @@ impl Data {
     async fn put_back(&self, service: &Service, job: &Job<'_>, why: &str) -> Execution {
         self.progress.step("putting the old data back");
         let has_run = job.swap.is_installed();
+        // The member may have signed on the new data.
+        let signing = if has_run { job.signing.clone() } else { Vec::new() };
+        let undo = move |swap: &Swap| swap.carry(&signing).and_then(|()| swap.undo());
         let undone = match service.stop().await {
-            Ok(()) => job.step("put back the data beside", Swap::undo).await,
+            Ok(()) => job.step("put back the data beside", undo).await,
             Err(failure) => Err(failure),
         };
         if let Err(failure) = undone {

@@ -1,7 +1,7 @@
 //! Builds and checks the new data in a work folder. The member's own data is only read.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::id::Digest;
 use quorate_attest::reading::Reading;
@@ -25,6 +25,8 @@ pub(super) struct Job<'a> {
     pub(super) swap: Swap,
     /// The preflight's forecast of the new data.
     pub(super) kept: Reading,
+    /// The validator's files, which go with whichever data the member starts on.
+    pub(super) signing: Vec<PathBuf>,
     /// The time by which the new data must be ready.
     pub(super) end: Instant,
 }

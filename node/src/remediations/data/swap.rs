@@ -234,6 +234,28 @@ impl Swap {
         sync_directory(file::parent(&self.work))
     }
 
+    /// Links the stopped member's `files` into the contents that are about to take the place of the
+    /// present ones. Those that are missing or lie outside the directory are left out.
+    pub(super) fn carry(&self, files: &[PathBuf]) -> io::Result<()> {
+        let next = if self.is_installed() { self.old_data() } else { self.new_data() };
+        let root = disk_identity::resolved(&self.directory.path);
+        for from in files.iter().filter(|it| it.exists()) {
+            let real = disk_identity::resolved(from);
+            let above = from.ancestors().find(|it| disk_identity::resolved(it) == root);
+            let inside = above.map_or_else(|| real.strip_prefix(&root), |it| from.strip_prefix(it));
+            let Ok(to) = inside.map(|it| next.join(it)) else { continue };
+            let folder = file::parent(&to);
+            if !folder.exists() {
+                fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
+                give_tree(&next, &root)?;
+            }
+            ignore_missing(fs::remove_file(&to))?;
+            fs::hard_link(from, &to)?;
+            sync_directory(folder)?;
+        }
+        Ok(())
+    }
+
     fn flag(&self) -> PathBuf {
         self.directory.path.join(REPLACING)
     }
@@ -433,6 +455,29 @@ mod tests {
             assert!(!swap.is_installed());
             swap.discard();
             assert!(!swap.work.exists());
+        }
+    }
+
+    #[test]
+    fn the_newest_signing_state_outlasts_a_replacement_and_its_undo() {
+        for (name, is_in_backup) in [("state", true), ("data/state", true), ("data/state", false)] {
+            let root = tempfile::tempdir().unwrap();
+            let (directory, swap) = prepared(root.path(), false);
+            let write = |path: &Path, height: &str| {
+                fs::create_dir_all(file::parent(path)).unwrap();
+                crate::host::durable::replace(path, height.as_bytes()).unwrap();
+            };
+            let files = [directory.path.join(name), root.path().join("outside")];
+            files.iter().for_each(|path| write(path, "90"));
+            if is_in_backup {
+                write(&swap.new_data().join(name), "10");
+            }
+            swap.carry(&files).unwrap();
+            swap.install().and_then(|()| swap.commit()).unwrap();
+            assert_eq!(fs::read_to_string(&files[0]).unwrap(), "90", "{name}");
+            write(&files[0], "91");
+            swap.carry(&files).and_then(|()| swap.undo()).unwrap();
+            assert_eq!(fs::read_to_string(&files[0]).unwrap(), "91", "{name}");
         }
     }
 

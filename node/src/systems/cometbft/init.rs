@@ -22,7 +22,6 @@ use crate::remediations::ban::evidence::chain::Protocol as _;
 pub(super) const HOME: &str = "--cometbft-home";
 pub(super) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml");
 const RPC_PORT: u16 = 26657;
-const KEY_FILE: &str = "config/priv_validator_key.json";
 
 #[derive(Debug)]
 pub(super) struct Init;
@@ -203,7 +202,7 @@ fn own_key(home: &Path, settings: &Settings) -> Result<String, String> {
     if settings.text("priv_validator_laddr").is_some() {
         return Err("it uses a remote signer".to_owned());
     }
-    let path = home.join(settings.text("priv_validator_key_file").unwrap_or(KEY_FILE));
+    let path = settings.key_file(home);
     let failed = |why: String| format!("{}: {why}", path.display());
     let bytes = file::read(&path, file::TEXT_BYTES_MAX).map_err(|why| failed(why.to_string()))?;
     let bytes = zeroize::Zeroizing::new(bytes);

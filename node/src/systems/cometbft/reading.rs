@@ -2,6 +2,7 @@
 //!
 //! No RPC shows whether a transaction would be included now, so `serving` stays unknown.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -60,6 +61,10 @@ impl MemberReader for CometAdapter {
             reading.flushed = self.signing.note(deadline / 10).await.min(reading.position);
         }
         Ok(reading)
+    }
+
+    async fn signing_files(&self, deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        self.signing.files(self.own.key.is_some(), deadline / 2).await
     }
 
     async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {

@@ -46,6 +46,10 @@ impl Settings {
         home.join("config/config.toml")
     }
 
+    pub(super) fn key_file(&self, home: &Path) -> PathBuf {
+        home.join(self.text("priv_validator_key_file").unwrap_or("config/priv_validator_key.json"))
+    }
+
     /// Returns `None` if there is no such file. This call blocks.
     pub(super) fn read(home: &Path) -> Result<Option<Self>, String> {
         let path = Self::path(home);

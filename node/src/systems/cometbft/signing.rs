@@ -49,9 +49,7 @@ impl SigningState {
     /// Returns a failed condition if the file has forgotten a signature.
     pub(super) async fn check(self: &Arc<Self>, deadline: Duration) -> Option<Precondition> {
         // The file is read last, because a running node goes on signing.
-        let seen = Some(self.seen.load(Ordering::Relaxed)).filter(|seen| *seen > 0);
-        let marked = || self.agent.readings()?.known_data().mark?.data.flushed;
-        let signed = seen.or_else(marked).unwrap_or(0);
+        let signed = self.signed();
         let (path, height) = self.read(deadline).await?;
         if height >= signed || mutant::is("lost-signing-state-restarts") {
             self.seen.fetch_max(height, Ordering::Relaxed);
@@ -64,6 +62,41 @@ impl SigningState {
             path.display()
         );
         Some(Precondition::check(SIGNING_STATE, false, fact))
+    }
+
+    /// Returns the height at which the node is known to have signed, or 0.
+    fn signed(&self) -> u64 {
+        let seen = Some(self.seen.load(Ordering::Relaxed)).filter(|seen| *seen > 0);
+        seen.or_else(|| self.agent.readings()?.known_data().mark?.data.flushed).unwrap_or(0)
+    }
+
+    /// Returns the state's file and the key's, which new data must not replace, or else why the state
+    /// cannot be kept.
+    pub(super) async fn files(
+        self: &Arc<Self>,
+        has_key: bool,
+        deadline: Duration,
+    ) -> Result<Vec<PathBuf>, String> {
+        let signed = self.signed();
+        let read = self.read(deadline).await.filter(|(_, height)| *height >= signed);
+        if let Some(((state, _), home)) = read.zip(self.home.clone()) {
+            let key = move || Some(Settings::read(&home).ok()??.key_file(&home));
+            let key = blocking::run(key).await.ok().flatten();
+            return Ok([state].into_iter().chain(key).collect());
+        }
+        match self.path.get() {
+            Some(None) => Ok(Vec::new()),
+            _ if !has_key && signed == 0 => Ok(Vec::new()),
+            Some(Some(path)) => Err(format!(
+                "it could sign twice: {} is unreadable or outdated; put the newest file back, or write \
+                 {{\"height\":\"N\",\"round\":0,\"step\":0}} there, with an N above every height that \
+                 it may have signed",
+                path.display()
+            )),
+            None => Err("it could sign twice, because its signing state cannot be found; set \
+                         [adapter.cometbft] home, and let the agent read config/config.toml there"
+                .to_owned()),
+        }
     }
 
     pub(super) async fn read(self: &Arc<Self>, deadline: Duration) -> Option<(PathBuf, u64)> {

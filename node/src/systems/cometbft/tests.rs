@@ -474,6 +474,27 @@ async fn a_chain_without_empty_blocks_and_a_validator_without_key_or_signing_sta
     assert!(stage.adapter.limits(SOON).await[0].fact.contains("has no key"));
 }
 
+#[tokio::test]
+async fn new_data_needs_the_newest_signing_state() {
+    let home = tempfile::tempdir().unwrap();
+    let agent = crate::observe::agent_state::AgentState::default();
+    let signing = Arc::new(super::SigningState::new(Some(home.path().to_owned()), agent));
+    assert!(signing.files(true, SOON).await.unwrap_err().contains("cannot be found"));
+    for folder in ["config", "data"] {
+        std::fs::create_dir(home.path().join(folder)).unwrap();
+    }
+    std::fs::write(Settings::path(home.path()), "").unwrap();
+    assert_eq!(signing.files(false, SOON).await, Ok(Vec::new()), "a full node signs nothing");
+    assert!(signing.files(true, SOON).await.unwrap_err().contains("put the newest file back"));
+    let state = home.path().join("data/priv_validator_state.json");
+    std::fs::write(&state, r#"{"height":"9"}"#).unwrap();
+    signing.note(SOON).await;
+    let key = home.path().join("config/priv_validator_key.json");
+    assert_eq!(signing.files(true, SOON).await, Ok(vec![state.clone(), key]));
+    std::fs::write(&state, r#"{"height":"8"}"#).unwrap();
+    assert!(signing.files(false, SOON).await.unwrap_err().contains("outdated"));
+}
+
 #[test]
 fn timeouts_are_read_as_go_writes_them() {
     assert_eq!(Settings::parse("").unwrap().timeouts, Timeouts::default());

@@ -107,12 +107,17 @@ impl SavedContext {
         Ok(self.directory.join(data))
     }
 
+    /// Returns the context's file. This call blocks.
+    pub(super) fn path(&self) -> Result<PathBuf, String> {
+        Ok(self.data_directory()?.join(CONTEXT))
+    }
+
     /// Returns whether the validator has committed to the block after `height`. This call blocks.
     ///
     /// Only a context of a recent block shows that the node saves it. A validator may skip a few
     /// blocks, which arrive before it has committed.
     pub(super) fn has_committed(&self, height: u64, validators: usize) -> Result<bool, String> {
-        let path = self.data_directory()?.join(CONTEXT);
+        let path = self.path()?;
         let failed = |why: String| {
             format!(
                 "neo-rs's saved context {} {why}; check its storage.data_dir, or restart this \

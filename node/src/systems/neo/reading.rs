@@ -2,6 +2,7 @@
 //!
 //! No RPC shows whether a transaction would be included now, so `serving` stays unknown.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -90,6 +91,13 @@ impl MemberReader for NeoAdapter {
             }
         }
         checks
+    }
+
+    async fn signing_files(&self, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        // neo-go keeps no record of what it has signed.
+        let Some(context) = self.context.clone() else { return Ok(Vec::new()) };
+        let path = blocking::run(move || context.path()).await.map_err(|why| why.to_string())?;
+        Ok(vec![path?])
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
