@@ -212,8 +212,6 @@ impl Measurer {
                     measured.preconditions.extend(devices.preconditions);
                     measured.warnings.splice(0..0, devices.warnings);
                     versions.check(&action, &mut measured.preconditions);
-                    let gaps = adapter.describe().gaps.into_iter();
-                    measured.warnings.extend(gaps.map(|gap| format!("the adapter's limit: {gap}")));
                     measured
                 })
             }
