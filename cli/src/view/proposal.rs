@@ -45,8 +45,16 @@ pub(crate) fn waiting(paper: &mut Paper, refusals: &[Refusal]) {
     }
 }
 
-/// Describes a refusal. The veto window is a normal wait, so it is shown without an error code.
+/// Describes a refusal. A normal wait is shown without an error code.
 pub(crate) fn obstacle(refusal: &Refusal) -> String {
+    if let Some(idle) = refusal.metadata.get(Refusal::REFRESHING) {
+        return format!(
+            "{}: this normally passes within seconds, once the idle agents of {} have refreshed \
+             their facts",
+            refusal.rule,
+            idle.replace(',', ", ")
+        );
+    }
     match refusal.rule.as_str() {
         "veto-window" => refusal.message.clone(),
         _ => format!("{}: {}", refusal.reason, refusal.message),

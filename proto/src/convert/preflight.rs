@@ -41,6 +41,9 @@ impl pb::Preflight {
 }
 
 impl crate::pb::v1::Refusal {
+    /// The key of the metadata that names the idle agents whose next facts may end this refusal.
+    pub const REFRESHING: &'static str = "refreshing";
+
     /// Returns whether it only waits for an executor's preflight.
     #[must_use]
     pub fn is_pending_preflight(&self) -> bool {

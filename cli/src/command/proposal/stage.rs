@@ -158,11 +158,12 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     } else {
         format!("`{}` tells more", shell::quorate("proposal show").argument(id))
     };
+    let awaits_facts = refusal.metadata.contains_key(Refusal::REFRESHING);
     let who = refusal.metadata.get("who").or(refusal.metadata.get("key"));
-    let key = format!("{} {} {who:?} {next}", refusal.reason, refusal.rule);
+    let key = format!("{} {} {who:?} {next} {awaits_facts}", refusal.reason, refusal.rule);
     let stage = Stage::keyed(&key, vec![line, format!("    {next}")]);
-    // A running agent reports its preflight within moments.
-    if refusal.is_pending_preflight() { stage.if_it_lasts() } else { stage }
+    // A running agent reports its preflight and its facts within moments.
+    if refusal.is_pending_preflight() || awaits_facts { stage.if_it_lasts() } else { stage }
 }
 
 /// Returns the state of a decision and what it waits for, or its outcome with the cause.
@@ -275,6 +276,20 @@ mod tests {
             assert_eq!(times(&printed, "which n1 ben can give; agents vote by themselves"), [0]);
             assert_eq!(times(&printed, "--context ben"), [asked]);
         }
+    }
+
+    #[test]
+    fn a_floor_that_only_awaits_idle_agents_is_no_refusal_and_shows_only_if_it_lasts() {
+        let refusal = Refusal {
+            reason: "RULE_REFUSED".to_owned(),
+            message: "power_after=0".to_owned(),
+            metadata: [(Refusal::REFRESHING.to_owned(), "n1,n2".to_owned())].into(),
+            ..Refusal::default()
+        };
+        let held = Proposal { waiting_for: vec![refusal], ..proposal(ProposalState::Approved) };
+        let printed = minute(|at| of_proposal(&held, &[], NOW + at * 1_000));
+        assert_eq!(times(&printed, "idle agents of n1, n2"), [PATIENCE.as_secs()]);
+        assert!(times(&printed, "RULE_REFUSED").is_empty() && times(&printed, "power").is_empty());
     }
 
     #[test]

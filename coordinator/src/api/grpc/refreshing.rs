@@ -56,6 +56,7 @@ pub(super) fn advise_to_wait(
         let names = Vec::from_iter(members.iter().map(MemberId::as_str).filter(is_meant));
         if !names.is_empty() {
             shown.command.clear();
+            shown.metadata.insert(pb::Refusal::REFRESHING.to_owned(), names.join(","));
             shown.message += &format!(
                 "; this normally passes within seconds, once the idle agents of {} have refreshed \
                  their facts; if it lasts, check that those agents run",
