@@ -47,7 +47,9 @@ impl From<Problem> for Status {
         if let Some(delay) = retry_delay(&problem) {
             details.set_retry_info(Some(delay));
         }
-        details.add_help_link(problem.code().row().meaning, problem.code().help());
+        // The package installs the manual there.
+        let url = problem.code().help().replacen("docs", "file:///usr/share/doc/quorate/manual", 1);
+        details.add_help_link(problem.code().row().meaning, url);
         // The status message adds the remedy and retry time. Quorate's client needs it without
         // them.
         details.set_localized_message("en", problem.message());

@@ -108,7 +108,11 @@ pub async fn decisions(
     let mut size = limit.min(SIZE_MAX);
     loop {
         request.page_size = page_size(size);
-        let page = client.list_decisions(request.clone()).await?;
+        let page = match client.list_decisions(request.clone()).await {
+            // Callers check the filter of an empty list, and can name what was meant.
+            Err(why) if is_mistyped(&why) => return Ok(found),
+            page => page?,
+        };
         let mut within = page.decisions.iter().enumerate().filter(|(_, it)| is_within(it));
         let surplus = within.nth(limit.saturating_sub(found.decisions.len()));
         if let Some((position, _)) = surplus.filter(|(position, _)| (1..size).contains(position)) {
@@ -132,6 +136,10 @@ pub async fn decisions(
         request.page_token = page.next_page_token;
         size = if is_skipping { SIZE_MAX } else { SIZE_MAX.min(limit - found.decisions.len()) };
     }
+}
+
+fn is_mistyped(error: &CallError) -> bool {
+    matches!(error.problem().and_then(|it| it.fact("field")), Some("kind" | "cluster"))
 }
 
 pub(crate) fn page_size(wanted: usize) -> i32 {

@@ -119,6 +119,7 @@ fn every_refusal_survives_the_wire() {
         assert!(status.message().contains(code.row().remedy), "who can change it");
         let details = status.get_error_details();
         assert_eq!(details.error_info().unwrap().domain, DOMAIN);
+        assert!(details.help().unwrap().links[0].url.starts_with("file:///usr/share/doc/"));
         assert!(details.help().unwrap().links[0].url.ends_with(&code.reason().to_lowercase()));
         assert_eq!(details.retry_info().is_some(), code.retry() != Retry::Never, "{code}");
 

@@ -2,8 +2,10 @@
 
 use futures::stream::BoxStream;
 use quorate_attest::{
+    id::ClusterId,
     merkle::{leaf_hash, prove_consistency, prove_inclusion, root_at},
     number::{LeafIndex, TreeSize},
+    remediation::Kind,
 };
 use quorate_platform::blocking;
 use quorate_proto::{
@@ -27,8 +29,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, history::TOGETHER_MAX, leaves, log_watch::LogWatch, off_runtime, show,
-    size_limit::Room, watch,
+    Context, caller, history::TOGETHER_MAX, leaves, log_watch::LogWatch, off_runtime,
+    parse_optional, show, size_limit::Room, watch,
 };
 use crate::replica::error::{malformed, unless_behind};
 use crate::signer::Certified;
@@ -221,6 +223,7 @@ impl Log for Context {
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let full = known_view(request.view, View::Basic)? != View::Basic;
         let read = self.read(request.consistency).await?;
+        self.check_filter(&request)?;
         let mut before = match page.after_index()? {
             Some(after) => after,
             None => self.handle.leaves().size().get(),
@@ -327,6 +330,20 @@ fn list(
 }
 
 impl Context {
+    /// Refuses a filter that can match nothing. A cluster that has left the charter keeps its decisions.
+    fn check_filter(&self, request: &ListDecisionsRequest) -> Result<(), Status> {
+        parse_optional::<Kind>("kind", &request.kind)?;
+        let Some(cluster) = parse_optional::<ClusterId>("cluster", &request.cluster)? else {
+            return Ok(());
+        };
+        let is_known = self.machine(move |machine| {
+            machine.state().ledger().is_none_or(|it| {
+                it.charter().cluster(&cluster).is_some() || it.history().cluster(&cluster).is_some()
+            })
+        })?;
+        if is_known { Ok(()) } else { Err(malformed("cluster", "the charter has no such cluster")) }
+    }
+
     fn unknown_decision(&self, name: &pb::DecisionRef) -> Status {
         let pb::DecisionRef { cluster, number } = name;
         let what = format!("there is no decision {number} of {cluster}");
