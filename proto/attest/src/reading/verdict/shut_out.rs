@@ -2,6 +2,7 @@
 
 use super::describe::names;
 use super::{Cause, ClusterHealth, FirstStep, HANDOVER, ServiceState};
+use crate::charter::QuorumKind;
 use crate::mutant;
 use crate::reading::declared::beyond;
 use crate::reading::health::cause;
@@ -45,7 +46,7 @@ impl ClusterReport {
     }
 
     /// Returns whether the cluster has gone on without `member`. An isolated member of a quorum can only
-    /// join the others, and an isolated follower takes no writes.
+    /// join the others, an isolated follower takes no writes, and an independent server has no successor.
     fn is_succeeded(&self, member: &MemberReport) -> bool {
         if member.seat == Seat::Dead {
             return !self.awaits_survivor;
@@ -57,6 +58,7 @@ impl ClusterReport {
                 && other.role_since.is_some_and(|since| self.now.since(since) >= HANDOVER)
         };
         member.is_cut_off
+            && self.quorum != QuorumKind::Independent
             && member.role() != Some(Role::Follower)
             && !self.needs_quorum()
             && self.voters().any(has_taken_over)
