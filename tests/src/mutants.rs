@@ -540,6 +540,8 @@ pub const ALL: &[Mutant] = &[
         "a disk that was found emptied counts as merely unread"),
     mutant("stray-run-forgotten", "known-data", "marks",
         "a member that was started empty counts as intact once it passes its mark"),
+    mutant("new-writes-hide-a-loss", "known-data", "marks",
+        "vanished data counts as back once new writes pass its position"),
     mutant("one-member-names-history", "known-data", "marks",
         "one agent's mark makes another member's data foreign"),
     mutant("old-commit-counts", "known-data", "marks",

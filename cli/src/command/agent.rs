@@ -112,7 +112,8 @@ Examples:
 
 Run it as root, and only if you know that the disk is the member's own: another cluster's data can
 replace this cluster's. It ends a reading that runs, and a waiting gate then opens. It skips no
-tombstone, hold or fence, and accepts no disk that was found emptied, rolled back or foreign.")]
+tombstone, hold or fence, and opens no gate on a disk that was found emptied, rolled back or
+foreign. If the member runs without data that it held, this accepts that loss in `status`.")]
     AcceptDisk(disk::AcceptArgs),
     /// Read the member's disk as the agent's user; started by a gate that runs as root
     #[command(hide = true)]

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
@@ -156,7 +156,10 @@ impl MemberMemory {
     ) {
         let known = history.cluster(cluster);
         let slot = known.and_then(|known| known.slot());
+        let executes = slot.is_some_and(|it| it.executors.contains(agent));
+        let shares_data = history.charter().quorum_kind(cluster) != QuorumKind::Independent;
         let on_data = slot.filter(|it| it.kind.touch().changes_data() || it.kind == Kind::Readmit);
+        let on_data = on_data.filter(|_| shares_data || executes);
         // An agent that was down has seen no slot, but the log keeps declarations and readmissions.
         let member = history.charter().agent(agent).map(|line| &line.member);
         let standing = known.map(|known| &known.standing);
@@ -180,6 +183,10 @@ impl MemberMemory {
         self.may_fall |= on_data.is_some() || newest > self.data_decision;
         self.data_decision = newest;
         self.follow_decisions(&attempt, (history, cluster, agent), now);
+        if let Attempt::Running(data) = &attempt {
+            let explained = (self.may_fall, executes);
+            self.known.record_loss((cluster, data), self.note.as_ref(), explained, now);
+        }
         self.record_data(&attempt, cluster, now);
 
         let names = (history.origin().clone(), cluster.clone(), agent.clone());
@@ -383,6 +390,13 @@ impl MemberMemory {
         let is_foreign = self.known.finding.is_some_and(|it| it.class == DiskClass::Foreign);
         let mark = self.known.mark.as_ref().filter(|_| !self.may_fall && !is_foreign)?;
         mark.data.position.filter(|it| Some(*it) > data.position).zip(mark.read)
+    }
+
+    /// Returns whether the member runs without data that it held, although no start waits for that.
+    pub(crate) fn has_fallen(&self) -> bool {
+        let running = self.note.as_ref().filter(|it| it.source == Source::Running);
+        self.known.finding.is_none()
+            && running.is_some_and(|it| it.highest.is_some() || self.known.lost.is_some())
     }
 
     /// Records that the disk holds data of which its system can tell nothing more.
@@ -644,6 +658,59 @@ mod tests {
         let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
         world.decide(&repair, None);
         assert_eq!(highest(&mut world, 2), None);
+    }
+
+    /// Plays `steps` on a member whose starts wait for nothing. Returns whether its data counts as
+    /// vanished at the end. A step is `POSITION[@HISTORY]`, `stop` or `accept`.
+    fn has_vanished(steps: &str) -> bool {
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
+        memory.set_replication(Replication::Unguarded);
+        for step in steps.split(' ') {
+            let (position, history) = step.split_once('@').unwrap_or((step, ""));
+            let mut data = Reading::at(position.parse().ok());
+            (data.history, data.participating) = (history.parse().ok(), Some(true));
+            if step == "accept" {
+                assert!(memory.has_fallen(), "{steps}");
+                memory.may_fall = true;
+            } else if step == "stop" {
+                record(&mut memory, &mut world, Attempt::Failed { why: None, is_stopped: true });
+            } else {
+                record(&mut memory, &mut world, Attempt::Running(data));
+            }
+        }
+        let folder = tempfile::tempdir().unwrap();
+        memory.save(folder.path()).unwrap();
+        let known = MemberMemory::load(folder.path()).unwrap().known;
+        assert_eq!(known.start(), Start::Allowed, "{steps}");
+        known.vanished().is_some()
+    }
+
+    #[test]
+    fn vanished_data_is_remembered_until_it_is_back_or_its_loss_is_accepted() {
+        for steps in [
+            "40 0 50",
+            "40 3 39 40 41 stop 42",
+            "40 0 30 stop 30",
+            "40@a stop 90@b 91@b stop 92@b",
+            "40@a 1@b 5@c",
+            "40@run:a stop 0@run:b 90@run:b",
+        ] {
+            assert!(has_vanished(steps), "{steps}");
+        }
+        for steps in [
+            "40 stop 38 41",
+            "40 30 10 0 50",
+            "0@a 5@b",
+            "40 stop 0 3 stop 40",
+            "40@a stop 90@b stop 39@a",
+            "40 0 50 accept 50 51",
+            "40@a 1@b accept 1@b 2@b",
+            "40 0 accept 0 1",
+            "40@run:a stop 7@run:b",
+            "40@run:a 0@run:a stop 0@run:b 9@run:b",
+        ] {
+            assert!(!has_vanished(steps), "{steps}");
+        }
     }
 
     #[test]

@@ -103,7 +103,13 @@ pub(super) fn play(_: Seed) -> Vec<String> {
 
     let uncounted = Reading { holds_data: true, ..Reading::default() };
 
+    let mut refilled = KnownData { replication: Replication::Unguarded, ..full.clone() };
+    for position in [0, FULL + 1] {
+        refilled.record_loss((&cluster(), &data("a", position)), None, (false, false), at(2));
+    }
+
     let checks = [
+        (refilled.vanished().is_none(), "new writes pass for the data that has vanished"),
         (
             answer(&stops(full.clone(), &data("a", 0)), uncounted) != Start::Allowed,
             "data without a position is refused after it has come back",

@@ -2,7 +2,7 @@
 
 use quorate_attest::charter::QuorumKind;
 use quorate_attest::reading::damage::Damage;
-use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_attest::reading::{ClusterReadings, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::carrier_of;
 use quorate_proto::names::last;
@@ -14,6 +14,7 @@ use super::report::{Findings, Outcome};
 use super::survey::CoordinatorSurvey;
 
 const UNCHECKED: &str = "so floors use the probe, and outcomes are not checked against the cluster";
+const ACCEPT: &str = "To accept the loss, run `quorate agent accept-disk --reason WHY` on its host";
 
 pub(super) fn check(
     survey: &CoordinatorSurvey,
@@ -31,7 +32,9 @@ pub(super) fn check(
         match note_of(readings, member).filter(|note| is_a_reading(note)) {
             Some(note) => {
                 participation(readings, member, &subject, findings);
-                fall(readings, (member, note), (&subject, way_back(survey, cluster)), findings);
+                let shares_data = quorum != QuorumKind::Independent;
+                let about = (subject.as_str(), way_back(survey, cluster), shares_data);
+                fall(readings, (member, note), about, findings);
             }
             None => unread.push(member.member.as_str()),
         }
@@ -97,20 +100,26 @@ fn way_back(survey: &CoordinatorSurvey, cluster: &ClusterStatus) -> &'static str
 fn fall(
     readings: &ClusterReadings,
     (member, note): (&MemberStatus, &ReadingNote),
-    (subject, way_back): (&str, &str),
+    (subject, way_back, shares_data): (&str, &str, bool),
     findings: &mut Findings,
 ) {
-    let Some((highest, time)) = note.highest else { return };
+    let vanished = member.member.parse().ok().and_then(|it| readings.vanished(&it));
+    let Some((highest, time)) = vanished.or(note.highest) else { return };
     let now = note.reading.position.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
     let message = format!(
-        "{} was at position {highest} at {} and is at {now}, which no decision explains",
+        "{} was at position {highest} at {} and is at {now}{}, which no decision explains",
         member.member,
-        time.utc()
+        time.utc(),
+        if vanished.is_some() { " on other data" } else { "" }
     );
     let has_it = |other: &ReadingNote| {
         other.highest.is_none() && other.reading.position.is_some_and(|it| it >= highest)
     };
-    let (result, fix) = match readings.current().find(|(_, other)| has_it(other)) {
+    let mut copies = readings.current().filter(|(other, its)| {
+        let is_copy = vanished.is_none() || its.reading.role != Some(Role::Follower);
+        shares_data && is_copy && readings.vanished(other).is_none()
+    });
+    let (result, fix) = match copies.find(|(_, other)| has_it(other)) {
         Some((other, its))
             if note.reading.problem.is_some() && !note.reading.is_related_to(&its.reading) =>
         {
@@ -120,7 +129,7 @@ fn fall(
             )
         }
         Some((other, _)) => (Outcome::Warning, format!("let it catch up with {other}")),
-        None => (Outcome::Failed, format!("no member has that data; {way_back}")),
+        None => (Outcome::Failed, format!("no member has that data; {way_back}. {ACCEPT}")),
     };
     findings.add(result, "position", subject, message, fix);
 }
@@ -154,7 +163,7 @@ fn histories(readings: &ClusterReadings, cluster: &str, findings: &mut Findings)
 #[cfg(test)]
 mod tests {
     use quorate_attest::log_time::LogTime;
-    use quorate_attest::reading::{Reading, Role};
+    use quorate_attest::reading::Reading;
 
     use super::super::Report;
     use super::*;

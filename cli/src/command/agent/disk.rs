@@ -57,6 +57,7 @@ impl View for Accepted {
             valid_seconds / 60
         ));
         paper.line("a tombstone, a hold, a fence and a disk that was found wrong still stop it");
+        paper.line("if it runs without data that it held, its agent now stops reporting that loss");
     }
 }
 

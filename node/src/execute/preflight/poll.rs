@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::history::History;
 use quorate_attest::key::NoteSigner;
@@ -21,6 +21,7 @@ use super::stamp::StampedReading;
 use super::{INTERVAL, remember};
 use crate::action::{Adapter, DiskError};
 use crate::adapters::Adapters;
+use crate::gate::ACCEPTED_LOG;
 use crate::host::patience::timeout;
 use crate::observe::own_health::OwnRead;
 use crate::reading::{Attempt, Doubt, MemberMemory, Readings, gate_finding};
@@ -100,7 +101,7 @@ impl Poller {
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
-        let mut doubt = Doubt::default();
+        let (mut doubt, mut fallen) = (Doubt::default(), None);
         // The member may have run while this agent was down.
         self.memory.send_modify(|it| it.renew_finding(clock.now()));
         loop {
@@ -112,6 +113,7 @@ impl Poller {
             let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
             self.memory.send_modify(|it| it.set_replication(self.replication(history)));
             self.memory.send_modify(|it| it.grant(self.adapters.agent().adoption()));
+            self.take_acceptance(&mut fallen).await;
             let is_found = self.take_finding().await;
             let is_outdated = self.adapters.agent().take_disk_opened() || was_acting || is_found;
             if is_outdated && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {
@@ -155,6 +157,23 @@ impl Poller {
         } else {
             Replication::Unguarded
         })
+    }
+
+    /// Lets the mark fall if the host's owner has accepted the disk since the member was first seen
+    /// `fallen`. An earlier acceptance was given without knowing of the loss.
+    async fn take_acceptance(&self, fallen: &mut Option<SystemTime>) {
+        if !self.memory.borrow().has_fallen() {
+            *fallen = None;
+            return;
+        }
+        let now = SystemTime::now();
+        let since = fallen.unwrap_or(now).min(now);
+        *fallen = Some(since);
+        let log = self.data_dir.join(ACCEPTED_LOG);
+        let written = quorate_platform::blocking::run(move || log.metadata()?.modified()).await;
+        if matches!(written, Ok(Ok(at)) if (since..=now).contains(&at)) {
+            self.memory.send_modify(|it| it.may_fall = true);
+        }
     }
 
     /// Takes up a new finding of the gate, and returns whether there was one.

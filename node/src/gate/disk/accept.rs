@@ -1,6 +1,7 @@
 //! Root's word that the member may start once on a disk that its gate cannot identify.
 //!
-//! It ends only that wait. A tombstone, a hold, a fence and a disk that was found wrong still count.
+//! It ends only that wait. A tombstone, a hold, a fence and a disk that was found wrong still count. The
+//! agent also takes it as the acceptance of a loss that its running member shows.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};

@@ -1,7 +1,7 @@
 //! The input of a verdict: what a coordinator knows of one cluster at one moment.
 
 use super::damage::Damage;
-use super::data::{DiskClass, KnownData, RUN_HISTORY};
+use super::data::{DiskClass, KnownData};
 use super::health::{Health, MemberCondition, Trouble, cause};
 use super::roster::Roster;
 use super::{AlarmKind, ClusterReadings, ReadingNote, Role, Source};
@@ -61,6 +61,8 @@ pub struct MemberReport {
     pub health: Option<Health>,
     /// The higher position that it has held, if neither a decision nor its clients explain the fall.
     pub(super) fallen_from: Option<u64>,
+    /// The time at which that data was found to have vanished. Its position then says nothing.
+    pub(super) vanished: Option<LogTime>,
     /// Its weight in the system's quorum.
     pub(super) votes: usize,
 }
@@ -110,6 +112,7 @@ impl MemberReport {
             damage: None,
             health: None,
             fallen_from: None,
+            vanished: None,
             votes: 1,
         }
     }
@@ -118,11 +121,12 @@ impl MemberReport {
     pub fn classify(&mut self, known: Option<KnownData>) {
         let Some(note) = &self.note else { return };
         // Within one run of a server, only its clients can have deleted the data.
-        let marked = known.as_ref().and_then(|it| it.mark.as_ref()?.data.history.as_ref());
-        let is_same_run = marked.is_some_and(|it| {
-            it.as_str().starts_with(RUN_HISTORY) && note.reading.history.as_ref() == Some(it)
-        });
-        self.fallen_from = note.highest.filter(|_| !is_same_run).map(|(position, _)| position);
+        let mark = known.as_ref().and_then(|it| it.mark.as_ref());
+        let is_same_run =
+            mark.is_some_and(|it| it.is_of_a_run() && note.reading.history == it.data.history);
+        let vanished = known.as_ref().and_then(KnownData::vanished);
+        let fall = vanished.or(note.highest.filter(|_| !is_same_run));
+        (self.fallen_from, self.vanished) = (fall.map(|it| it.0), vanished.map(|it| it.1));
         let mut readings = ClusterReadings::new([self.name.clone()], note.observed);
         readings.insert(&self.name, note.clone());
         readings.insert_data(&self.name, known.unwrap_or_default());

@@ -432,6 +432,29 @@ fn a_cluster_whose_data_has_vanished_is_not_serving() {
 }
 
 #[test]
+fn data_that_has_vanished_stays_so_behind_new_writes() {
+    for (members, quorum, lost, expected) in [
+        ("c+", QuorumKind::Majority, 1, "not-serving wrong-data"),
+        ("c+ c+ c+", QuorumKind::Majority, 3, "not-serving wrong-data"),
+        ("c+ c+ c+", QuorumKind::Majority, 1, "serving -"),
+        ("c+ c+ c+", QuorumKind::Independent, 1, "not-serving wrong-data"),
+        ("w+ f+ f+", QuorumKind::Majority, 1, "not-serving wrong-data"),
+    ] {
+        let mut report = cluster(members, 60);
+        report.quorum = quorum;
+        for (index, one) in report.members.iter_mut().enumerate() {
+            one.note.as_mut().unwrap().reading.position = Some(50);
+            let old = Mark { data: Reading::at(Some(20)), read: Some(at(LOSS)), ..Mark::default() };
+            let (lost, replication) = ((index < lost).then_some(old), Replication::Unguarded);
+            one.classify(Some(KnownData { lost, replication, ..KnownData::default() }));
+        }
+        assert_eq!(outline(&report), expected, "{members}, {lost}");
+        let names_command = report.verdict().summary.contains("quorate agent accept-disk");
+        assert_eq!(names_command, expected != "serving -");
+    }
+}
+
+#[test]
 fn independent_servers_have_no_quorum_to_lose() {
     for (members, expected) in [
         ("p+ p+ p+", "serving -"),

@@ -4,6 +4,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_attest::charter::QuorumKind;
 use quorate_attest::history::History;
 use quorate_attest::id::CharterId;
 use quorate_attest::key::NoteSigner;
@@ -92,8 +93,22 @@ pub(super) async fn share(
         if let Some(history) = view.history() {
             sharing.send(memory, (readings, history), signer).await;
             sharing.clear(memory, readings, history).await;
+            end_loss(memory, readings, history).await;
         }
         drop(tokio::time::timeout(LOOK_EVERY, changes.changed()).await);
+    }
+}
+
+/// Forgets vanished data that the rest of the cluster has kept.
+async fn end_loss(memory: &watch::Sender<MemberMemory>, readings: &Readings, history: &History) {
+    let (charter, vanished) = (history.charter(), readings.known_data().vanished());
+    let Some(((_, since), line)) = vanished.zip(charter.agent(&readings.name)) else { return };
+    if charter.quorum_kind(&readings.cluster) == QuorumKind::Independent {
+        return;
+    }
+    let Ok(all) = readings.of_cluster().await else { return };
+    if all.keeps_data_without(&line.member, since.saturating_add(charter.skew)) {
+        memory.send_modify(|it| it.known.lost = None);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::reading::{Reading, Role};
 use crate::text::words;
 
 /// A member may participate below its mark for this long while it replays its log.
-const REPLAY: Span = Span::from_secs(10);
+pub(super) const REPLAY: Span = Span::from_secs(10);
 
 /// The way in which a member with wrong data could displace a better copy.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,6 +76,9 @@ pub struct KnownData {
     pub others: Option<Mark>,
     /// The fork of a declaration. It stands in for the mark while its era is the newer one.
     pub floor: Option<Mark>,
+    /// The mark of data that has vanished, dated when that was found. It ends if the data is back, or
+    /// if the loss is accepted.
+    pub lost: Option<Mark>,
     /// Whether a majority of all members has that history.
     pub is_agreed: bool,
     /// Whether a decision has changed or accepted its data since its mark.
@@ -279,7 +282,7 @@ impl KnownData {
         let takes_part = data.participating != Some(false) && data.position.is_some();
         if takes_part && era > self.era() {
             (self.finding, self.others, self.is_agreed) = (None, None, false);
-            self.floor = None;
+            (self.floor, self.lost) = (None, None);
             return self.reset(data, era, now);
         }
         // Without its log, foreign data could pass for the member's own.
@@ -339,6 +342,7 @@ impl KnownData {
     pub fn recall(&mut self, held: &Self) {
         if !self.covers(held) {
             self.floor = self.floor.take().or_else(|| held.floor.clone());
+            self.lost = self.lost.take().or_else(|| held.lost.clone());
             let own = std::mem::replace(&mut self.mark, held.mark.clone());
             // Another coordinator may hold the mark that gives way here, and must accept this one.
             if let Some((own, mark)) = own.zip(self.mark.as_mut())
@@ -380,7 +384,7 @@ impl KnownData {
     /// Returns whether both differ at most in times and positions.
     pub fn is_like(&self, other: &Self) -> bool {
         let key = |it: &Self| {
-            let mark = [&it.mark, &it.floor].map(|mark| {
+            let mark = [&it.mark, &it.floor, &it.lost].map(|mark| {
                 mark.as_ref()
                     .map(|it| (it.era, it.resets, it.data.flushed.is_some(), it.data.log_start))
             });

@@ -104,6 +104,11 @@ impl Mark {
         Some(Self { read: None, served: None, ..mark })
     }
 
+    /// Returns whether its history lasts for one run of a server.
+    pub fn is_of_a_run(&self) -> bool {
+        self.data.history.as_ref().is_some_and(|it| it.as_str().starts_with(RUN_HISTORY))
+    }
+
     /// Returns whether the declaration of `era` has begun this history.
     pub(super) fn comes_of(&self, era: Era) -> bool {
         self.data.forks.iter().filter_map(ended).any(|(_, number)| number == era.1)

@@ -10,6 +10,7 @@ mod known;
 mod log_start;
 mod mark;
 mod note;
+mod vanished;
 
 pub use self::known::{Finding, KnownData, Replication, Start};
 pub use self::log_start::LogStart;

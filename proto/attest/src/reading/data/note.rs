@@ -16,6 +16,7 @@ const LATER_MAX: usize = 128;
 const MARK: [&str; 4] = ["mark", "mark-history", "mark-fork", "mark-log"];
 const OTHERS: [&str; 4] = ["others", "others-history", "others-fork", "others-log"];
 const FLOOR: [&str; 4] = ["floor", "floor-history", "floor-fork", "floor-log"];
+const LOST: [&str; 4] = ["lost", "lost-history", "lost-fork", "lost-log"];
 
 /// `quorate-reading/v2`: an agent's memory of its member's data, and its health. Never a leaf, and never replicated.
 ///
@@ -93,6 +94,7 @@ impl KnownData {
         write_mark(writer, MARK, self.mark.as_ref());
         write_mark(writer, OTHERS, self.others.as_ref());
         write_mark(writer, FLOOR, self.floor.as_ref());
+        write_mark(writer, LOST, self.lost.as_ref());
         writer
             .lines("finding", finding)
             .line("agreed", self.is_agreed)
@@ -106,6 +108,7 @@ impl KnownData {
             mark: read_mark(reader, MARK)?,
             others: read_mark(reader, OTHERS)?,
             floor: read_mark(reader, FLOOR)?,
+            lost: read_mark(reader, LOST)?,
             finding: reader.optional_with("finding", parse_finding)?,
             is_agreed: reader.value("agreed")?,
             is_decided: reader.value("decided")?,

@@ -1,13 +1,14 @@
 //! The evidence that a member works and that a cluster serves. The absence of a failure is none
 //! (*honest-outcome*).
 
-use super::describe::{because, clause};
+use super::describe::{because, clause, names};
 use super::{Cause, ClusterHealth, FirstStep, ServiceState};
 use crate::charter::QuorumKind;
 use crate::mutant;
 use crate::reading::health::{MemberCondition, cause};
 use crate::reading::report::{ClusterReport, Condition, MemberReport, Seat, votes};
-use crate::reading::{Reading, ReadingNote, Source};
+use crate::reading::{Reading, ReadingNote, Role, Source};
+use crate::shell;
 
 /// The reason why a member is not known to work, as the verbs for one member and for several.
 type Doubt = [&'static str; 2];
@@ -68,31 +69,43 @@ impl ClusterReport {
 
     /// Returns whether `one` has fallen from a position that no member is seen to hold.
     fn has_lost_data(&self, one: &MemberReport) -> bool {
-        one.fallen_from.is_some_and(|held| !self.is_held(held))
+        one.fallen_from.is_some_and(|held| !self.is_held(one, held))
     }
 
-    fn is_held(&self, position: u64) -> bool {
-        let mut notes = self.voters().filter_map(|one| one.live_note(self.now));
+    /// Returns whether a member holds the data of `one` up to `position`.
+    fn is_held(&self, one: &MemberReport, position: u64) -> bool {
+        let is_copy = |other: &&MemberReport| {
+            other.vanished.is_none()
+                && (self.quorum != QuorumKind::Independent || other.name == one.name)
+                // Followers copy whatever their writer has.
+                && (one.vanished.is_none() || other.role() != Some(Role::Follower))
+        };
+        let mut notes = self.voters().filter(is_copy).filter_map(|it| it.live_note(self.now));
         notes.any(|note| note.reading.position >= Some(position))
     }
 
-    /// Judges a cluster whose quorum runs without most of its data, of which no member has a copy. A
-    /// smaller fall, as in a crash, only puts the members in doubt.
+    /// Judges a cluster whose quorum or writer runs without most of its data, of which no member has a
+    /// copy. A smaller fall, as in a crash, only puts the members in doubt.
     pub(super) fn vanished_data(&self) -> Option<ClusterHealth> {
         let emptied = Vec::from_iter(self.voters().filter(|one| {
             one.running_note(self.now).is_some()
-                && one.fallen_from.is_some_and(|held| !self.is_held(held.div_ceil(2)))
+                && one.fallen_from.is_some_and(|held| !self.is_held(one, held.div_ceil(2)))
         }));
-        if votes(emptied.iter().copied()) < self.needed() || mutant::is("verdict-ignores-data") {
+        let leads = |one: &&MemberReport| one.vanished.and(one.role()) == Some(Role::Writer);
+        let counts = votes(emptied.iter().copied()) >= self.needed() || emptied.iter().any(leads);
+        if !counts || mutant::is("verdict-ignores-data") {
             return None;
         }
         let held = emptied.iter().filter_map(|one| one.fallen_from).max()?;
-        let notes = || emptied.iter().filter_map(|one| one.note.as_ref());
-        let left = notes().filter_map(|note| note.reading.position).max()?;
-        let since = notes().filter_map(|note| Some(note.highest?.1)).max();
+        let found =
+            |one: &&MemberReport| one.vanished.or_else(|| Some(one.note.as_ref()?.highest?.1));
+        let since = emptied.iter().filter_map(found).max();
         let summary = format!(
-            "its data has vanished, so keep clients away: its position fell from {held} to {left}, \
-             and no decision explains that"
+            "its data has vanished, so keep clients away: {} had reached position {held}, and no \
+             decision explains the loss; put the data back, or accept the loss on each such host \
+             with `{}`",
+            names(&emptied),
+            shell::quorate("agent accept-disk").option("--reason", "WHY")
         );
         let cause = (ServiceState::NotServing, Cause::WrongData);
         Some(self.conclude(cause, since, summary, FirstStep::Doctor))
