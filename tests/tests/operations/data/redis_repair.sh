@@ -41,7 +41,7 @@ redis_at 2 replicaof no one
 redis_at 3 replicaof 127.0.0.1 "$(port 2)"
 redis_at 2 mset height 101 key101 value
 eventually reported 101 2
-says 'would start as a writer, and n2 is one' quorate proposal create repair-data member:n1 \
+refused 'would start as a writer, and n2 is one' quorate proposal create repair-data member:n1 \
     --param accept-loss=any --reason test --dry-run
 echo "replicaof 127.0.0.1 $(port 2)" >> n1.conf
 propose resync member:n1 --param source=n2
