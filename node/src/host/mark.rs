@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_platform::file;
@@ -34,17 +35,23 @@ pub(crate) struct Mark {
     pub(crate) path: PathBuf,
     /// A path that shows that the data is there. Without one, any other entry beside the mark does.
     beside: Option<PathBuf>,
+    /// Whether the mark's folder is made for it if necessary, and goes with it if nothing else is there.
+    has_folder: bool,
 }
 
 impl MarkName {
     pub(crate) fn in_directory(self, directory: &Path) -> Mark {
-        Mark { path: directory.join(self.file), beside: Some(directory.join(self.beside)) }
+        Mark {
+            path: directory.join(self.file),
+            beside: Some(directory.join(self.beside)),
+            has_folder: self.file.contains('/'),
+        }
     }
 }
 
 impl Mark {
     pub(crate) const fn at(path: PathBuf) -> Self {
-        Self { path, beside: None }
+        Self { path, beside: None, has_folder: false }
     }
 
     /// Returns the length of the mark, if the file is one. A crash or a full disk may have cut it short.
@@ -53,9 +60,19 @@ impl Mark {
             matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
         };
         match fs::symlink_metadata(&self.path) {
+            // Another system may have an empty file of this name.
+            Ok(found)
+                if found.len() == 0 && self.beside.as_ref().is_some_and(|it| !it.exists()) =>
+            {
+                Ok(None)
+            }
             Ok(found) if found.is_file() && found.len() <= TEXT.len() as u64 => {
-                let bytes = file::read(&self.path, found.len())?;
-                Ok(TEXT.starts_with(&bytes).then_some(bytes.len()))
+                match file::read(&self.path, found.len()) {
+                    Ok(bytes) => Ok(TEXT.starts_with(&bytes).then_some(bytes.len())),
+                    // Nobody may be told to delete a short file of the member's own.
+                    Err(_) if found.len() < TEXT.len() as u64 => Ok(None),
+                    Err(why) => Err(why),
+                }
             }
             Err(why) if !is_absent(&why) => Err(why),
             Ok(_) | Err(_) => Ok(None),
@@ -82,10 +99,16 @@ impl Mark {
     /// Durably writes the mark.
     pub(crate) fn place(&self) -> io::Result<()> {
         self.remove()?;
+        let folder = file::parent(&self.path);
+        if self.has_folder && fs::create_dir(folder).is_ok() {
+            // The member's user must see the mark, whatever the agent's umask.
+            fs::set_permissions(folder, fs::Permissions::from_mode(0o755))?;
+            file::sync_directory(file::parent(folder))?;
+        }
         let mut created = File::create_new(&self.path)?;
         // Some programs refuse an empty file too, so it stays if the disk is full.
         let written = created.write_all(TEXT).and_then(|()| created.sync_all());
-        file::sync_directory(file::parent(&self.path)).and(written)
+        file::sync_directory(folder).and(written)
     }
 
     /// Durably removes the mark, and returns whether there was one.
@@ -93,6 +116,9 @@ impl Mark {
         let is_there = self.length()?.is_some();
         if is_there {
             durable::remove(&self.path)?;
+            if self.has_folder {
+                let _not_empty = fs::remove_dir(file::parent(&self.path));
+            }
         }
         Ok(is_there)
     }
@@ -145,6 +171,19 @@ mod tests {
             assert!(!mark.remove().unwrap());
             assert_eq!(fs::read(&mark.path).unwrap(), own);
         }
+        fs::write(&mark.path, "").unwrap();
+        let of_other_system = Mark { beside: Some(directory.path().join("absent")), ..mark };
+        assert!(!of_other_system.remove().unwrap());
+    }
+
+    #[test]
+    fn a_marks_folder_comes_and_goes_with_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let name = MarkName { file: "folder/mark", beside: "rows", data_key: "" };
+        let mark = name.in_directory(directory.path());
+        mark.place().unwrap();
+        assert!(mark.is_placed() && mark.remove().unwrap());
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }
 
     #[test]
