@@ -217,6 +217,9 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Takes note that the member fails its probe, or else that its agent ends in order.
+    async fn note_end(&self, _of_agent: bool) {}
+
     /// Returns the time between two readings of the running member, if a second is too short.
     fn interval(&self) -> Option<Duration> {
         None

@@ -95,6 +95,13 @@ impl Adapters {
         reader.read_unsaved(touch != Touch::Start, deadline).await
     }
 
+    /// Tells the reader of [`Self::unsaved`] that the member may have ended, or that its agent does.
+    pub(crate) async fn note_end(&self, of_agent: bool) {
+        if let Some(reader) = self.guarded.reader.as_deref() {
+            reader.note_end(of_agent).await;
+        }
+    }
+
     /// Returns the guarded system's reader that may write, unless this host is only watched.
     pub(crate) fn disk_opener(&self) -> Option<&dyn DiskOpener> {
         let opener = self.guarded.reader()?.disk_opener();

@@ -151,7 +151,7 @@ impl Probes {
             }
         }
         tasks.shutdown().await;
-        self.prober.stops.end_run().await;
+        self.prober.stops.end_run(true).await;
         Ok(())
     }
 }

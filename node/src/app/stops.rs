@@ -51,7 +51,7 @@ impl Stops {
     /// Asks how a member that fails its probe has ended, if it has.
     pub(super) async fn examine(&self) {
         let agent = self.adapters.agent();
-        self.end_run().await;
+        self.end_run(false).await;
         let (Some(service), last) = (self.adapters.remains.service(), agent.last_run()) else {
             return;
         };
@@ -85,10 +85,11 @@ impl Stops {
     }
 
     /// Records that the member is no longer seen to answer. An agent that is killed never does this.
-    pub(super) async fn end_run(&self) {
+    pub(super) async fn end_run(&self, of_agent: bool) {
         if let LastRun::Answers(time) = self.adapters.agent().last_run() {
             self.remember(LastRun::Answered(time)).await;
         }
+        let _late = patience::timeout(ASK_MAX, self.adapters.note_end(of_agent)).await;
     }
 
     /// Returns whether a decision or a hold may be the cause of a stop.

@@ -22,7 +22,9 @@ use crate::action::{Permits, Precondition, Unsaved};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::shut_out::ShutOut;
+use crate::member::footprint;
 use crate::reading::{Forecast, MemberMemory};
+use crate::systems;
 
 /// The name of the check that a stop or a start loses no data.
 pub(crate) const KEEPS_DATA: &str = "restart-keeps-data";
@@ -61,6 +63,12 @@ impl HeldBack {
             .option("--reason", "lost");
         let fact = format!("{}, so the data loss would be {}", unsaved.cause, forecast.loss);
         Self { check: KEEPS_DATA.to_owned(), fact, cure: unsaved.cure, vote: Some(vote.into()) }
+    }
+
+    fn unknown(why: &str) -> Self {
+        let fact = format!("its data loss is unknown: {why}");
+        let cure = "start its agent, or wait until that answers".to_owned();
+        Self { check: KEEPS_DATA.to_owned(), fact, cure, vote: None }
     }
 
     /// Returns both ways forward.
@@ -160,9 +168,13 @@ pub(super) fn check(
         return Ok(());
     }
     let here = || {
-        let Some(unsaved) = read_without_agent(config, touch).map_err(|why| why.to_string())?
-        else {
-            return Ok(None);
+        let unsaved = match read_without_agent(config, touch) {
+            Ok(Some(unsaved)) => unsaved,
+            Ok(None) => return Ok(None),
+            Err(why) if why.kind() == io::ErrorKind::TimedOut => {
+                return Ok(Some(HeldBack::unknown("the members were not read in time")));
+            }
+            Err(why) => return Err(why.to_string()),
         };
         let (charter, Config { cluster, member, name, .. }) = (charter(), config);
         let all = memory.alone(&charter, name, now);
@@ -172,19 +184,17 @@ pub(super) fn check(
     };
     match as_owner(config, &["--loss", touch.as_str()], here) {
         Ok(answer) => answer.map_or(Ok(()), Err),
-        Err(why) if is_lazy_writer(&memory) => {
-            let fact = format!("its disk cannot be compared with its followers: {why}");
-            let cure = "start its agent".to_owned();
-            Err(HeldBack { check: KEEPS_DATA.to_owned(), fact, cure, vote: None })
-        }
+        Err(why) if may_lose(config, &memory) => Err(HeldBack::unknown(&why)),
         Err(_) => Ok(()),
     }
 }
 
-/// Returns whether the member was last read as a writer that acknowledges writes before it saves them.
-fn is_lazy_writer(memory: &MemberMemory) -> bool {
-    let last = memory.note().map(|note| (note.reading.role, note.reading.copies));
-    last == Some((Some(Role::Writer), Some(0)))
+/// Returns whether the member, as it was last read, is one that a stop or a start can cost data.
+fn may_lose(config: &Config, memory: &MemberMemory) -> bool {
+    let Some(last) = memory.note().map(|note| &note.reading) else { return false };
+    let is_lazy = last.copies == Some(0) || footprint::is_kept(&config.data_dir);
+    last.role == Some(Role::Writer) && is_lazy
+        || systems::profiles().any(|it| it.may_forget && config.adapter.contains_key(&*it.name))
 }
 
 fn read_without_agent(config: &Config, touch: Touch) -> io::Result<Option<Unsaved>> {

@@ -17,6 +17,7 @@ use walkdir::WalkDir;
 
 use crate::host::durable;
 
+const FILE: &str = "member.files";
 const HEADER: &str = "quorate-member-files/v1\n";
 /// The number of files that are remembered. The newest one alone may be a temporary file.
 const FILES_MAX: usize = 4;
@@ -48,7 +49,7 @@ pub(crate) struct Footprint {
 
 impl Footprint {
     pub(crate) fn new(data_dir: &Path, writing: Writing) -> Self {
-        Self { path: data_dir.join("member.files"), writing, stored: Arc::default() }
+        Self { path: data_dir.join(FILE), writing, stored: Arc::default() }
     }
 
     /// Notes the files below `root` of a member that has just answered. A slow disk delays no reading.
@@ -61,11 +62,9 @@ impl Footprint {
     }
 
     fn store(&self, root: &Path, stored: &mut Vec<Stamp>) {
-        // A gate that runs as root must not leave a file that the agent cannot read.
-        let owner = file::parent(&self.path).metadata().map(|it| it.uid());
         let mut newest = list(root);
         newest.truncate(FILES_MAX);
-        if newest == *stored || owner.ok() != Some(rustix::process::geteuid().as_raw()) {
+        if newest == *stored || !is_own_folder(file::parent(&self.path)) {
             return;
         }
         if matches!(self.writing, Writing::Flushes) {
@@ -97,6 +96,16 @@ impl Footprint {
                 || has_nothing_new && new.written.as_secs() < old.written.as_secs()
         })
     }
+}
+
+/// Returns whether this user owns `folder`. Root must not leave a file there that the agent cannot read.
+pub(crate) fn is_own_folder(folder: &Path) -> bool {
+    folder.metadata().is_ok_and(|it| it.uid() == rustix::process::geteuid().as_raw())
+}
+
+/// Returns whether the agent of `data_dir` keeps a footprint.
+pub(crate) fn is_kept(data_dir: &Path) -> bool {
+    data_dir.join(FILE).exists()
 }
 
 /// Lists the files below `root`, the newest first. Quorate's own are hidden.

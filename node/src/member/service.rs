@@ -262,6 +262,11 @@ impl Service {
         Ok(command.behind_gate().unwrap_or(command))
     }
 
+    /// Returns whether a process has passed the gate, or the manager does not tell.
+    pub(crate) async fn may_run(&self) -> bool {
+        !self.running().await.is_ok_and(|run| run.is_none_or(|run| run.is_at_gate()))
+    }
+
     /// Returns whether something else starts the member, perhaps in a container. Its program then
     /// cannot be looked for on this host.
     pub(crate) fn is_started_elsewhere(&self) -> bool {

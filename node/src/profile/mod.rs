@@ -82,6 +82,8 @@ pub struct Profile {
     pub is_chain: bool,
     /// Whether its servers replicate nothing, and so have no quorum.
     pub is_independent: bool,
+    /// Whether any of its members may start with less than it has acknowledged, and not fetch the rest.
+    pub(crate) may_forget: bool,
     /// Its throw-away members, for `quorate system test`.
     pub test: Option<TestRecipe>,
     /// The same for a chain, which has other checks.

@@ -15,6 +15,7 @@ use crate::action::Adapter;
 use crate::host::program::Program;
 use crate::member::copies::Copies;
 use crate::member::footprint::{Footprint, Writing};
+use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::member::stop_check::Remains;
 use crate::observe::own_ids::OwnIds;
@@ -167,6 +168,8 @@ pub(crate) fn build(
         directory: directory.or_else(|| site.gate.directory.clone()),
         ids: OwnIds::new(site.data_dir, table.guarded().agent),
         footprint: Footprint::new(site.data_dir, Writing::Flushes),
+        state: site.data_dir.to_owned(),
+        service: Service::of(site, &table),
         member: site.member.to_string(),
         nodes,
         caller: config.caller,

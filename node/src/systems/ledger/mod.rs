@@ -48,6 +48,7 @@ use crate::action::{
 };
 use crate::host::GateConfig;
 use crate::member::footprint::Footprint;
+use crate::member::service::Service;
 use crate::member::text::list;
 use crate::member::wait::Wait;
 use crate::observe::own_ids::OwnIds;
@@ -94,6 +95,9 @@ struct LedgerAdapter {
     directory: Option<PathBuf>,
     ids: OwnIds,
     footprint: Footprint,
+    /// The agent's own data directory.
+    state: PathBuf,
+    service: Option<Service>,
     verify: Duration,
 }
 

@@ -1,7 +1,12 @@
 //! The InferaDB Ledger's profile.
 
 use super::init;
+use crate::host::mark::MarkName;
 use crate::profile::{Declaration, Profile};
+
+/// Version B refuses a directory with version A's `state.db` before it opens a database.
+const MARK: MarkName =
+    MarkName { file: "state.db", beside: "cluster_id", data_key: "declare.data_dir" };
 
 pub(crate) fn profile() -> Profile {
     Profile {
@@ -28,6 +33,8 @@ pub(crate) fn profile() -> Profile {
             preferred_method: Some("exec".into()),
             ..Declaration::default()
         }),
+        may_forget: true,
+        mark: Some(MARK),
         forensic_key: Some("declare.forensic_dir".into()),
         ..Profile::default()
     }

@@ -72,8 +72,8 @@ impl MemberReader for LedgerAdapter {
         Ok(reading)
     }
 
-    async fn read_unsaved(&self, _stops: bool, deadline: Duration) -> Option<Unsaved> {
-        Box::pin(self.unsaved(deadline)).await
+    async fn read_unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
+        Box::pin(self.unsaved(stops, deadline)).await
     }
 
     /// Only a disk without data has a position. Version A discards its state at a start, and version B

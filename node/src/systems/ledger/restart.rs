@@ -1,6 +1,7 @@
 //! The data that a node comes back with, and the judgement of its restart. Version A empties its state
 //! at every start.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +15,7 @@ use super::replica::{Comparison, Mismatch, Replica};
 use super::{LedgerAdapter, POLL};
 use crate::action::{MeasuredEffect, Precondition, RestartJudge, Unsaved, Witness};
 use crate::member::wait::Wait;
+use crate::reading::MemberMemory;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -42,14 +44,37 @@ impl RestartJudge for LedgerAdapter {
 impl LedgerAdapter {
     /// Reads what the node would come back with, if it is of version A or has older files. Either way it
     /// votes and answers reads as if it had everything.
-    pub(super) async fn unsaved(&self, deadline: Duration) -> Option<Unsaved> {
+    pub(super) async fn unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
         let now = self.ask(deadline / 2).await;
         let own = now.of(&self.member).map(|(_, says)| says);
-        let any = || now.live().map(|(_, says)| says.version).next();
-        let version = own.map(|says| says.version).or_else(|| match self.directory {
-            Some(_) => self.version_on_disk(),
-            None => any(),
-        })?;
+        let is_running = match (own, &self.service) {
+            (None, Some(service)) if stops => service.may_run().await,
+            _ => own.is_some(),
+        };
+        let on_disk = self.version_on_disk();
+        let is_readable = |it: &PathBuf| it.join("raft.db").try_exists().is_ok();
+        if !is_running && on_disk.is_none() && self.directory.as_ref().is_some_and(is_readable) {
+            return None;
+        }
+        let state = self.state.clone();
+        let last = blocking::run(move || Some(MemberMemory::load(&state).ok()?.note()?.clone()));
+        let last = last.await.ok().flatten().map(|note| note.reading);
+        let last_role =
+            last.filter(|it| it.role.is_some() || it.position > Some(0)).map(|it| it.role);
+        let by_role =
+            |role| if role == Some(Role::NotApplicable) { Version::B } else { Version::A };
+        let version = own.map(|says| says.version).or(on_disk);
+        let version = version.or_else(|| now.live().map(|(_, says)| says.version).next());
+        let Some(version) = version.or_else(|| last_role.map(by_role)) else {
+            // A stopped node that nobody has ever read is taken for a new one.
+            return is_running.then(|| Unsaved {
+                held: Some(Reading::default()),
+                is_running,
+                cause: "no node answers, and a start empties one of version A".to_owned(),
+                cure: "wait until a node answers".to_owned(),
+                ..Unsaved::default()
+            });
+        };
         let rejoin = shell::quorate("proposal create rejoin")
             .argument(format_args!("member:{}", self.member));
         let rejoin =
@@ -65,9 +90,11 @@ impl LedgerAdapter {
                 ..Unsaved::default()
             });
         }
-        // A stopped node on data is taken to hold what the leader does.
-        let leader = now.leader().map(|(_, says)| says).filter(|_| self.directory.is_some());
+        // A silent node on data is taken to hold what the leader does, or else its last reading.
+        let leader = now.leader().map(|(_, says)| says).filter(|_| on_disk.is_some());
+        let is_unread = last_role.is_none() && (is_running || on_disk.is_some());
         let held = own.or(leader).map(|says| Reading::at(Some(says.position())));
+        let held = held.or_else(|| is_unread.then(Reading::default));
         let copies = now.live().filter(|(node, _)| node.member != self.member);
         let others = copies.filter_map(|(node, says)| {
             let position = says.emptied().is_none().then(|| says.position());
@@ -77,7 +104,7 @@ impl LedgerAdapter {
         Some(Unsaved {
             others: others.collect(),
             kept: Reading::at(Some(0)),
-            is_running: own.is_some(),
+            is_running,
             held,
             cause: "version A empties its state at every start and never replays it".to_owned(),
             cure: rejoin,

@@ -3,6 +3,7 @@
 
 mod info;
 mod reader;
+mod run;
 mod saved;
 mod settings;
 mod snapshot;
@@ -11,9 +12,13 @@ mod unsaved;
 use std::path::Path;
 
 use crate::host::launch::{Launch, last_setting};
+use crate::host::mark::MarkName;
 use crate::profile::{Profile, StartCheck};
 
 const PROGRAM: &str = "redis-server";
+/// Since version 7, Redis refuses a manifest that it cannot parse, even with `appendonly no`.
+const MARK: MarkName =
+    MarkName { file: "appendonlydir/appendonly.aof.manifest", beside: "dump.rdb", data_key: "" };
 
 pub(crate) fn profile() -> Profile {
     Profile {
@@ -21,6 +26,7 @@ pub(crate) fn profile() -> Profile {
         position_unit: Some("bytes"),
         port_probe: Some((6379, "redis://{address}".into())),
         reader: Some(reader::build),
+        mark: Some(MARK),
         start: Some(Box::new(Check)),
         ..Profile::default()
     }

@@ -21,6 +21,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::info::Info;
+use super::run::{Recorder, Run};
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
@@ -62,6 +63,7 @@ pub(super) fn build(
         is_guarded: saved::guarded_mark(site.data_dir).is_some().into(),
         state: site.data_dir.to_owned(),
         footprint: Footprint::new(site.data_dir, Writing::Appends(".incr.aof")),
+        recorder: Recorder::default(),
         seen: Mutex::default(),
     }))
 }
@@ -90,6 +92,7 @@ pub(super) struct Reader {
     pub(super) footprint: Footprint,
     /// Whether the member was last read as a primary with saved data.
     is_guarded: AtomicBool,
+    recorder: Recorder,
     seen: Mutex<Seen>,
 }
 
@@ -99,11 +102,11 @@ struct Seen {
     /// Whether any member has been a replica.
     replicates: bool,
     /// Whether the own member was a replica when it last answered.
-    is_replica: bool,
+    is_replica: Option<bool>,
     /// Whether it then had data that its files lack.
-    has_unsaved_data: bool,
+    has_unsaved_data: Option<bool>,
     /// The place of its append-only files, with their version.
-    log: Option<(String, Option<PathBuf>)>,
+    log: Option<(String, PathBuf)>,
     /// The addresses at which peers have answered.
     answered: BTreeSet<String>,
     surveyed: Option<Instant>,
@@ -184,21 +187,34 @@ impl Reader {
         }
     }
 
-    /// Returns the snapshot that a start in `folder`, or else in the member's directory, would load.
-    fn snapshot_in(
-        &self,
-        folder: Option<&Path>,
-        (settings, launch): (&Settings, &Launch),
-    ) -> Option<PathBuf> {
-        let own = || self.directory.clone().or_else(|| settings.directory(launch));
-        Some(folder.map(Path::to_owned).or_else(own)?.join(settings.snapshot()?))
-    }
-
     /// Returns the settings with the member's data directory.
-    pub(super) async fn files(&self) -> Option<(Settings, PathBuf)> {
+    async fn files(&self) -> Option<(Settings, PathBuf)> {
         let (settings, launch) = self.settings().await.ok()?;
         let directory = self.directory.clone().or_else(|| settings.directory(&launch))?;
         Some((settings, directory))
+    }
+
+    async fn last_run(&self) -> Settings {
+        let state = self.state.clone();
+        let run = blocking::run(move || Run::load(&state)).await.ok().flatten();
+        run.map(|it| it.0).unwrap_or_default()
+    }
+
+    /// Like [`Self::files`], but goes by the last run where the start command says nothing.
+    pub(super) async fn likely_files(&self) -> (Settings, Option<PathBuf>) {
+        let (configured, last) = (self.settings().await.ok(), self.last_run().await);
+        let launch = configured.as_ref().map(|it| &it.1);
+        let named = || configured.as_ref().and_then(|(settings, it)| settings.directory(it));
+        let is_on_host = launch.is_none_or(|it| it.container().is_none());
+        let used = || last.get("dir").filter(|_| is_on_host).map(PathBuf::from);
+        let directory = self.directory.clone().or_else(named).or_else(used);
+        (configured.map_or(last, |it| it.0), directory)
+    }
+
+    /// Returns the place of the append-only files, if it is known.
+    async fn log(&self) -> Option<PathBuf> {
+        let (settings, directory) = self.likely_files().await;
+        Some(settings.log_in(&directory?))
     }
 
     /// Returns what the running member has saved as a primary.
@@ -223,7 +239,7 @@ impl Reader {
     }
 
     /// Returns whether the member had data that its files lack when it last answered.
-    pub(super) async fn had_unsaved_data(&self) -> bool {
+    pub(super) async fn had_unsaved_data(&self) -> Option<bool> {
         self.seen.lock().await.has_unsaved_data
     }
 
@@ -232,11 +248,11 @@ impl Reader {
         let version = info.files_version();
         let known = self.seen.lock().await.log.clone().filter(|(known, _)| *known == version);
         let root = match known {
-            Some((_, root)) => root,
-            None => self.files().await.map(|(settings, directory)| settings.log_in(&directory)),
+            Some((_, root)) => Some(root),
+            None => self.log().await,
         };
-        self.seen.lock().await.log = Some((version, root.clone()));
         if let Some(root) = root {
+            self.seen.lock().await.log = Some((version, root.clone()));
             self.footprint.note(root);
         }
     }
@@ -256,8 +272,8 @@ impl Reader {
 
     async fn read_gap(&self, info: &Info, now: &Reading, saved_at: u64) -> Option<Gap> {
         let (history, position) = now.history.clone().zip(now.position)?;
-        let (settings, launch) = self.settings().await.ok()?;
-        let path = self.snapshot_in(None, (&settings, &launch))?;
+        let (settings, directory) = self.likely_files().await;
+        let path = directory?.join(settings.snapshot()?);
         let read = move || Some((path.metadata().ok()?.ctime(), snapshot::read(&path).ok()?));
         let (changed, saved) = blocking::run(read).await.ok()??;
         let from = saved.position.filter(|at| (1..=position).contains(at))?;
@@ -277,12 +293,11 @@ impl Reader {
     pub(super) async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, DiskError> {
         let (settings, launch) = self.settings().await?;
         let mut reading = Reading::default();
-        if let Some(path) = self.snapshot_in(folder, (&settings, &launch)) {
-            let failed = format!("cannot read {}", path.display());
-            let read = blocking::run(move || snapshot::read(&path)).await;
-            reading = read.map_err(|why| format!("{failed}: {why}"))?.map_err(|why| {
-                format!("{failed}: {why}; let the agent's user read Redis's data")
-            })?;
+        let own = || self.directory.clone().or_else(|| settings.directory(&launch));
+        let folder = folder.map(Path::to_owned).or_else(own);
+        if let Some(path) = folder.zip(settings.snapshot()).map(|(it, name)| it.join(name)) {
+            let read = blocking::run(move || snapshot::read_or_explain(&path)).await;
+            reading = read.map_err(|why| why.to_string())??;
         }
         // After a power cut, no replica may be there yet to show that it is the writer.
         let was_writer = self.is_guarded.load(Ordering::Relaxed).then_some(Role::Writer);
@@ -303,11 +318,13 @@ impl MemberReader for Reader {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let unset = "the probe has no address of Redis; set [probe] address to redis://HOST:PORT";
         let began = Instant::now();
-        let info = Info::ask(self.own.as_ref().ok_or(unset)?, deadline).await?;
+        let own = self.own.as_ref().ok_or(unset)?;
+        let info = Info::ask(own, deadline).await?;
+        self.recorder.note(own, &info, &self.state);
         let mut seen = self.seen.lock().await;
-        seen.is_replica = info.is_replica();
+        seen.is_replica = Some(info.is_replica());
         seen.replicates |= info.is_replica();
-        seen.has_unsaved_data = info.has_unsaved_data();
+        seen.has_unsaved_data = Some(info.has_unsaved_data());
         drop(seen);
         if info.has_log() {
             Box::pin(self.note_log(&info)).await;
@@ -351,20 +368,20 @@ impl MemberReader for Reader {
     }
 
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
-        let Err(why) = self.settings().await else {
-            let fact = "Redis's data directory is unknown, so a primary may start on less data than \
-                        its replicas hold";
-            let warning = || HostCheck::warning(LIMIT, fact, "set `dir`, or [gate] directory");
-            return Vec::from_iter(self.files().await.is_none().then(warning));
-        };
+        if self.likely_files().await.1.is_none() {
+            let fact = "Redis's data directory is unknown, so the agent checks no disk, and a primary \
+                        without an append-only file does not start while a replica holds data";
+            return vec![HostCheck::warning(LIMIT, fact, "set `dir`, or [gate] directory")];
+        }
+        let Err(why) = self.settings().await else { return Vec::new() };
         let fix = match &why {
             DiskError::Failed(why) => why.as_str(),
             DiskError::Unsupported(_) | DiskError::InUse(_) | DiskError::Pending => {
                 "start redis-server directly, by a command or unit that the agent knows"
             }
         };
-        let fact = "the agent cannot read Redis's settings, so it guesses a stopped member's role, \
-                    and checks neither its disk nor a backup's file names";
+        let fact = "the agent cannot read Redis's settings, so it goes by those of the last run, \
+                    and checks no backup's file names";
         vec![HostCheck::warning(LIMIT, fact, fix)]
     }
 
@@ -394,13 +411,25 @@ impl MemberReader for Reader {
         Box::pin(self.unsaved(stops, deadline)).await
     }
 
+    async fn note_end(&self, of_agent: bool) {
+        if Box::pin(self.has_process()).await {
+            // At a reboot it outlasts its agent, and flushes its files itself.
+            if of_agent {
+                self.recorder.end(&self.state, None, true).await;
+            }
+        } else {
+            self.recorder.end(&self.state, Box::pin(self.log()).await, of_agent).await;
+        }
+    }
+
     /// Assumes the writer in doubt, because replicas that are down would follow it later.
     async fn configured_role(&self) -> Option<Role> {
         let role = match self.settings().await {
             Ok((settings, _)) => self.role_by(&settings).await,
             Err(_) => {
-                let is_replica = self.seen.lock().await.is_replica;
-                if is_replica {
+                let last = self.last_run().await;
+                let seen = self.seen.lock().await.is_replica;
+                if seen.unwrap_or_else(|| last.is_replica()) {
                     Some(Role::Follower)
                 } else {
                     self.role_of_a_primary(Duration::ZERO, SURVEY_WITHIN).await

@@ -11,8 +11,8 @@ use crate::host::launch::Launch;
 const DEPTH_MAX: usize = 8;
 
 /// The last value of each directive.
-#[derive(Default)]
-pub(super) struct Settings(BTreeMap<String, String>);
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Settings(pub(super) BTreeMap<String, String>);
 
 impl Settings {
     pub(super) fn read(launch: &Launch) -> Result<Self, String> {
@@ -57,7 +57,12 @@ impl Settings {
         paths.iter().try_for_each(|path| self.include(path, launch, depth + 1))
     }
 
-    fn is_on(&self, name: &str) -> bool {
+    pub(super) fn set(&mut self, name: &str, value: Option<&str>) {
+        self.0.remove(name);
+        self.0.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
         self.0.get(name).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
     }
 
@@ -82,7 +87,12 @@ impl Settings {
 
     /// Returns the name of the snapshot that a start loads; `None` if it loads an append-only file.
     pub(super) fn snapshot(&self) -> Option<&str> {
-        (!self.is_on("appendonly")).then(|| self.0.get("dbfilename").map_or("dump.rdb", |it| it))
+        (!self.is_on("appendonly")).then(|| self.dump())
+    }
+
+    /// Returns the name of the snapshot that a save writes.
+    pub(super) fn dump(&self) -> &str {
+        self.get("dbfilename").unwrap_or("dump.rdb")
     }
 
     /// Returns the manifest of the append-only files, and the single file of Redis 6, which 7 also loads.

@@ -34,6 +34,13 @@ pub(super) fn read(path: &Path) -> io::Result<Reading> {
     Ok(parse(&header).filter(|_| last == [END]).unwrap_or_default())
 }
 
+/// Like [`read`], with an error for operators.
+pub(super) fn read_or_explain(path: &Path) -> Result<Reading, String> {
+    read(path).map_err(|why| {
+        format!("cannot read {}: {why}; let the agent's user read Redis's data", path.display())
+    })
+}
+
 /// Returns the time at which the snapshot at `path` was begun, in seconds since 1970.
 pub(super) fn saved_at(path: &Path) -> Option<u64> {
     let mut header = Vec::new();

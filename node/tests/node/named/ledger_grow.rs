@@ -244,6 +244,18 @@ async fn held_back(config: &Config, touch: Touch) -> Option<HeldBack> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_version_a_does_not_start_on_its_data_when_no_node_answers() {
+    let (dead, pki) = (DeadCluster::new(RESTS).await, Pki::new());
+    let (supervisor, port) = (&dead.survivor.supervisor, dead.ports[0]);
+    supervisor.kill(supervisor.find().expect("it runs")).await.expect("it ends");
+    eventually("it is silent", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err()).await;
+    let table = dead.table(&dead.survivor.data, "");
+    let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
+    let refusal = held_back(&config, Touch::Start).await.expect("its loss is unknown");
+    assert!(refusal.fact.contains("unknown"), "{refusal:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_version_b_starts_on_its_own_files_and_not_on_older_ones() {
     let (dead, pki) = (two_nodes().await, Pki::new());
     dead.world.lock().await.version_b = true;

@@ -150,6 +150,12 @@ fn arming_stops_no_primary_that_would_come_back_empty() {
 }
 
 #[test]
+#[ignore = "two minutes; needs redis-server"]
+fn a_redis_primary_behind_a_script_waits_after_a_power_cut_and_not_after_a_reboot() {
+    run("redis_power_cut", "");
+}
+
+#[test]
 #[ignore = "a minute; needs etcd, etcdctl and curl"]
 fn a_backup_of_a_full_etcd_is_restored_and_none_is_taken_of_a_corrupt_one() {
     run("etcd_alarms", "");
