@@ -71,8 +71,11 @@ says effective decide
 sql 1 'insert into rows values (151)'
 
 [ "$(sql 2 'select count(*) from rows')" = 0 ]
+sql 1 "select pg_create_physical_replication_slot('n2')"
+echo "primary_slot_name = 'n2'" >> pg/n2.conf
 propose resync member:n2 --param source=n1
 says effective decide
+eventually says n2 sql 1 'select slot_name from pg_replication_slots where active'
 [ "$(sql 2 'select count(*), pg_is_in_recovery() from rows')" = '151|t' ]
 grep "version:n3 value $(sql 3 'show server_version_num')" prod/agent-n2/data/evidence/kv/2-resync.json
 
