@@ -121,6 +121,12 @@ impl Program {
         Self { stdout: Stdout::Text, ..shell.env("QUORATE_SCRIPT", script) }
     }
 
+    /// Returns the script of a [`Self::shell`].
+    pub(crate) fn script(&self) -> Option<&str> {
+        let found = self.environment.iter().find(|(name, _)| name == "QUORATE_SCRIPT");
+        found.map(|(_, script)| script.as_str())
+    }
+
     /// Returns the program's name, for messages. The arguments may hold secrets.
     pub(crate) fn name(&self) -> &str {
         self.command.first().and_then(|name| name.to_str()).unwrap_or_default()

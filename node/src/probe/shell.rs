@@ -97,8 +97,9 @@ impl ShellProbe {
         Self { member: member.clone(), ..self.clone() }
     }
 
+    /// Returns the words whose digest a stored confirmation names.
     pub(super) fn command(&self) -> impl Iterator<Item = String> {
-        self.program.command.iter().map(|word| word.to_string_lossy().into_owned())
+        ["/bin/sh", "-c", self.program.script().unwrap_or_default()].into_iter().map(str::to_owned)
     }
 
     fn at(&self, authority: &str) -> Program {
@@ -170,6 +171,12 @@ impl ShellProbe {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_confirmation_names_the_script_as_earlier_releases_did() {
+        let probe = ShellProbe::new(Program::shell("store ping"), "n1".parse().unwrap(), true);
+        assert_eq!(Vec::from_iter(probe.command()), ["/bin/sh", "-c", "store ping"]);
+    }
 
     #[tokio::test]
     async fn no_command_makes_a_closed_port_look_alive() {
