@@ -3,6 +3,8 @@
 //!
 //! It leaves out the refusals that end by themselves, such as an old head.
 
+use std::io::ErrorKind::PermissionDenied;
+
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_platform::blocking;
@@ -13,6 +15,7 @@ use super::launch::{check_not_alone, join_only};
 use crate::action::Action;
 use crate::adapters::Adapters;
 use crate::config::Config;
+use crate::host::Place;
 use crate::host::clock::Clock;
 use crate::host::launch::Launch;
 use crate::member::service::{Manager, Service};
@@ -101,6 +104,11 @@ fn judge(
     planned: Planned,
     report: Option<&DiskReport>,
 ) -> Result<(), String> {
+    // A gate that the agent does not start itself may run as root, and see what the agent cannot.
+    let is_hidden = Place::look(&config.gate).is_err_and(|why| why.kind() == PermissionDenied);
+    if is_hidden && config.member_process.is_none() {
+        return Ok(());
+    }
     let gate = Gate::of(config, Clock::system());
     let gate = gate.map_err(|why| format!("its gate would fail: {why}"))?;
     let refused = |why: String| format!("its gate would refuse the start: {why}");
