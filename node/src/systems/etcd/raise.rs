@@ -18,7 +18,6 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Child;
 use std::time::{Duration, SystemTime};
@@ -28,14 +27,14 @@ use quorate_attest::mutant;
 use quorate_platform::file;
 use quorate_proto::foreign::etcd::StoredKeyValue;
 use rustix::fs::{Access, access};
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::fault::newest_snapshot;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{self, DB};
 use super::{EtcdAdapter, wal};
-use crate::host::durable;
 use crate::host::launch::{Launch, LaunchError};
+use crate::host::{durable, procfs};
 use crate::member::bolt::{Bolt, Transaction};
 
 /// The request's file. It lies in `member`, so that it goes wherever the store is moved.
@@ -199,13 +198,24 @@ fn is_only_voter(data: &Path, log: &Path) -> io::Result<bool> {
 fn run_until_snapshot(launch: &Launch, data: &Path, log: &Path) -> io::Result<()> {
     let committed = record_commit(data, log)?;
     let mut command = launch.to_command()?;
-    // The service manager must not take this start for the member's.
-    let mut etcd = command.env_remove("NOTIFY_SOCKET").process_group(0).spawn()?;
+    // The service manager must not take this start for the member's. Nor must the agent if this gate
+    // dies, so etcd stays in the gate's process group.
+    let mut etcd = command.env_remove("NOTIFY_SOCKET").spawn()?;
     let waited = await_snapshot(&mut etcd, &data.join("member/snap"), log, committed);
-    let _ended = kill_process_group(Pid::from_child(&etcd), Signal::TERM);
+    if etcd.try_wait()?.is_none() {
+        terminate(Pid::from_child(&etcd));
+    }
     etcd.wait()?;
     waited?;
     record_commit(data, log).map(drop)
+}
+
+/// Sends SIGTERM to `pid` and its descendants, because a wrapper may not pass it on.
+fn terminate(pid: Pid) {
+    let children = procfs::all().filter(|it| it.parent == pid.as_raw_pid());
+    let children = Vec::from_iter(children.filter_map(|it| Pid::from_raw(it.running.pid)));
+    let _ended = kill_process(pid, Signal::TERM);
+    children.into_iter().for_each(terminate);
 }
 
 /// Makes the log of a stopped etcd record as committed all that its store has applied, and returns the
@@ -304,6 +314,19 @@ mod tests {
     }
 
     #[test]
+    fn the_child_of_a_wrapper_is_stopped_too() {
+        let mut wrapper = std::process::Command::new("/bin/sh");
+        wrapper.args(["-c", "sleep 600 & echo; wait"]).stdout(std::process::Stdio::piped());
+        let mut wrapper = wrapper.spawn().unwrap();
+        let mut output = wrapper.stdout.take().unwrap();
+        io::Read::read_exact(&mut output, &mut [0]).unwrap();
+        terminate(Pid::from_child(&wrapper));
+        // The pipe closes only when both have ended.
+        io::copy(&mut output, &mut io::sink()).unwrap();
+        wrapper.wait().unwrap();
+    }
+
+    #[test]
     fn an_unused_request_is_dropped_and_a_failed_one_is_kept() {
         let folder = data(SECOND[0]);
         let data = folder.path();
@@ -313,11 +336,14 @@ mod tests {
         let before = revisions(data);
         Raise { from: before.0, by: 1000 }.request(data).unwrap();
 
-        // A FAKE etcd that ends at once.
-        let alone = Launch::new(["/bin/false", "--force-new-cluster"], [], None);
-        let error = before_start(&alone, data).unwrap_err();
+        // A FAKE etcd that notes its process group, and ends at once.
+        let fake = r#": "$@"; read -r _ _ _ _ group _ </proc/$$/stat; printf %s $group >group"#;
+        let words = ["/bin/sh", "-c", fake, "etcd", "--force-new-cluster"];
+        let error = before_start(&Launch::new(words, [], Some(data.to_owned())), data).unwrap_err();
         assert!(error.to_string().contains("private start"), "{error}");
         assert!(data.join(REQUEST).exists());
+        let own = rustix::process::getpgrp().as_raw_pid();
+        assert_eq!(fs::read_to_string(data.join("group")).unwrap(), own.to_string());
 
         before_start(&Launch::new(["/bin/false"], [], None), data).unwrap();
         assert!(!data.join(REQUEST).exists());
