@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::stranger;
+use quorate_attest::reading::health::Trouble;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -60,6 +61,11 @@ impl LastReading {
     /// Returns whether a request for the files with this `stamp` needs no new reading.
     fn answers(&self, stamp: u64) -> bool {
         self.stamp == stamp && (self.result.is_ok() || self.at.elapsed() < FAILURE_STANDS)
+    }
+
+    /// Returns the cause that the command has named in place of a position, if it has succeeded.
+    fn cause(&self) -> Option<&Trouble> {
+        self.result.as_ref().ok().filter(|it| it.position.is_none())?.trouble.as_deref()
     }
 }
 
@@ -172,6 +178,10 @@ impl DiskOpener for FileAdapter {
             if let Some((_, why)) = obstacle.filter(|(at, _)| at.elapsed() < FAILURE_STANDS) {
                 return Err(DiskError::InUse(Some(why)));
             }
+        }
+        // Another reading would find no position either, so the gate goes by its marker.
+        if last.and_then(LastReading::cause).is_some() {
+            return Ok(Reading::default());
         }
         self.reading_in(last)
     }
@@ -310,6 +320,9 @@ impl FileAdapter {
     /// Completes the command's result with what the agent knows of the history.
     fn reading_in(&self, last: Option<&LastReading>) -> Result<Reading, DiskError> {
         let last = last.ok_or(DiskError::Pending)?;
+        if let Some(Trouble { detail, cure, .. }) = last.cause() {
+            return Err(format!("{detail}; {cure}").into());
+        }
         let mut reading = last.result.clone()?;
         if reading.position.is_none() {
             return Err("the command for a stopped member printed no position".to_owned().into());

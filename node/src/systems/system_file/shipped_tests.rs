@@ -76,8 +76,10 @@ fn a_galera_disk_without_a_uuid_or_in_a_transfer_has_no_position() {
             std::fs::write(data.path().join("sst_in_progress"), "").unwrap();
         }
         let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
-        let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
-        assert_eq!(reading.position, position, "{state:?}, copying: {is_copying}");
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(read(&printed).unwrap().position, position, "{state:?}, copying: {is_copying}");
+        let trouble = cause::printed_in(&printed, &file.causes, &Values::default());
+        assert!(output.status.success() && trouble.is_some() == position.is_none(), "{printed}");
     }
 }
 

@@ -95,6 +95,12 @@ fn the_gate_opens_only_on_an_identified_disk_or_on_roots_word() {
 }
 
 #[test]
+#[ignore = "waits for a gate to give up"]
+fn a_member_that_has_lost_its_position_starts_on_its_own_disk() {
+    run("no_position");
+}
+
+#[test]
 fn a_cluster_whose_members_cannot_be_read_is_not_said_to_serve() {
     run("unread");
 }
