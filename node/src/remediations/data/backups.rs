@@ -18,7 +18,7 @@ use super::deployment::Deployment;
 use super::error::{disk, on_a_thread};
 use super::fall::{self, Fall};
 use super::manifest::{FORMAT, Manifest, now_ms};
-use super::repository::Repository;
+use super::repository::{Repository, packs_alike};
 use super::retention::Retention;
 use super::swap::{Directory, OWN, give_tree, remove_tree};
 use super::system::{System, run};
@@ -417,7 +417,10 @@ impl Backups {
         let uploaded =
             self.repository.upload(root.clone(), entries.clone(), &mut manifest, progress);
         let uploaded = uploaded.await;
-        if self.entries(root).await.ok().as_ref() != Some(&entries) {
+        progress.step("comparing the files");
+        let has_changed = self.entries(root).await.ok().as_ref() != Some(&entries)
+            || !is_copy && uploaded.is_ok() && !packs_alike(root.clone(), entries, &manifest).await;
+        if has_changed {
             self.repository.store.delete(&manifest.archive).await?;
             return Err(BackupError::Failed(format!(
                 "{} changed during the copy, which is therefore not consistent; configure \

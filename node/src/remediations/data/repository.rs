@@ -229,12 +229,12 @@ impl Repository {
                 progress.bytes("stored", done, total);
                 if dropped.is_cancelled() { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
             };
-            let out = UploadWriter { send, hasher: Sha256::new(), bytes: 0 };
+            let out = UploadWriter { send: Some(send.clone()), hasher: Sha256::new(), bytes: 0 };
             let out = io::BufWriter::with_capacity(CHUNK_BYTES, out);
             let packed = archive::pack(&root, &entries, out, &report)
                 .and_then(|out| out.into_inner().map_err(io::IntoInnerError::into_error));
             match packed {
-                Ok(out) => Ok(out.send.blocking_send(None).ok().map(|()| (out.hasher, out.bytes))),
+                Ok(out) => Ok(send.blocking_send(None).ok().map(|()| (out.hasher, out.bytes))),
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(None),
                 Err(error) => Err(disk("read", &root)(error)),
             }
@@ -458,8 +458,25 @@ impl Repository {
     }
 }
 
+/// Returns whether `entries` of `root` still give the archive of `manifest`. A write through a memory map
+/// need not change a file's time, so only a second reading shows it.
+pub(super) async fn packs_alike(root: PathBuf, entries: Vec<Entry>, manifest: &Manifest) -> bool {
+    let dropped = CancellationToken::new();
+    let _cancel_on_drop = dropped.clone().drop_guard();
+    let packed = on_a_thread(move || {
+        let report = |_: u64| {
+            if dropped.is_cancelled() { Err(io::ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+        };
+        let out = UploadWriter { send: None, hasher: Sha256::new(), bytes: 0 };
+        let out = archive::pack(&root, &entries, out, &report).map_err(disk("read", &root))?;
+        Ok(Digest::from_bytes(out.hasher.finalize().into()))
+    });
+    packed.await.is_ok_and(|digest| digest.to_string() == manifest.archive_digest)
+}
+
 struct UploadWriter {
-    send: mpsc::Sender<Option<Bytes>>,
+    /// `None` if only the digest is wanted.
+    send: Option<mpsc::Sender<Option<Bytes>>>,
     hasher: Sha256,
     bytes: u64,
 }
@@ -468,7 +485,8 @@ impl Write for UploadWriter {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         self.hasher.update(buffer);
         self.bytes += buffer.len() as u64;
-        let sent = self.send.blocking_send(Some(Bytes::copy_from_slice(buffer)));
+        let Some(send) = &self.send else { return Ok(buffer.len()) };
+        let sent = send.blocking_send(Some(Bytes::copy_from_slice(buffer)));
         sent.map(|()| buffer.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 

@@ -279,6 +279,20 @@ async fn a_copy_of_files_that_change_meanwhile_is_no_backup() {
 }
 
 #[tokio::test]
+async fn a_write_that_leaves_the_files_time_alone_is_a_change_too() {
+    let host = Host::new("");
+    let (backup, root) = (host.backup_at("1").await, host.path("member"));
+    let list = || archive::list(&root, &host.backups.directory.fixed, &Default::default()).unwrap();
+    let (entries, height) = (list(), root.join("height"));
+    assert!(repository::packs_alike(root.clone(), entries.clone(), &backup.manifest).await);
+    let written = height.metadata().unwrap().modified().unwrap();
+    host.set_height("2");
+    fs::File::open(&height).unwrap().set_modified(written).unwrap();
+    assert_eq!(list(), entries);
+    assert!(!repository::packs_alike(root.clone(), entries, &backup.manifest).await);
+}
+
+#[tokio::test]
 async fn backups_without_an_archive_are_not_suggested_and_displace_no_intact_one() {
     let host = Host::new("keep = 1\n");
     let intact = host.backup_at("1").await;
