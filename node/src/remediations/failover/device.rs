@@ -113,6 +113,8 @@ pub(super) struct Device {
     has_cut: watch::Sender<bool>,
     /// The time of its newest answer, if that was on. Clones share it.
     said_on: watch::Sender<Option<Instant>>,
+    /// The agent's start, until `status` has had an answer. Clones share it.
+    unheard: watch::Sender<Option<Instant>>,
     /// Clones share it.
     backoff: watch::Sender<Option<Backoff>>,
 }
@@ -163,6 +165,7 @@ impl Device {
             switch_timeout: timeout.unwrap_or(default),
             host_key,
             said_on: watch::Sender::new(None),
+            unheard: watch::Sender::new(Some(Instant::now())),
             backoff: watch::Sender::new(None),
         })
     }
@@ -180,8 +183,16 @@ impl Device {
             switch_timeout: SWITCH,
             host_key,
             said_on: watch::Sender::new(None),
+            unheard: watch::Sender::new(Some(Instant::now())),
             backoff: watch::Sender::new(None),
         }
+    }
+
+    /// Returns a FAKE device that gives no answer.
+    #[cfg(test)]
+    pub(super) fn failing() -> Self {
+        let command = Program::new(["/bin/sh", "-c", "cat >/dev/null; exit 1"]);
+        Self { command, ..Self::fake(None) }
     }
 
     /// Returns the fence agent's path.
@@ -234,7 +245,13 @@ impl Device {
     pub(super) async fn status(&self) -> Result<Power, String> {
         let power = self.ask().await?;
         self.said_on.send_replace((power == Power::On).then(Instant::now));
+        self.unheard.send_replace(None);
         Ok(power)
+    }
+
+    /// Returns whether the agent has started within `age`, and has had no answer. An earlier one may have been on.
+    pub(super) fn has_forgotten(&self, age: Duration) -> bool {
+        self.unheard.borrow().is_some_and(|start| start.elapsed() < age)
     }
 
     /// Returns the age of the newest answer to [`status`](Self::status), if that was on.

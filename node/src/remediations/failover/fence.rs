@@ -362,6 +362,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_agent_that_has_restarted_since_a_proof_needs_an_answer() {
+        let devices = PowerProofs(fence(&replaced().0, None));
+        let n3: MemberId = "n3".parse().unwrap();
+        let proof = (&n3, quorate_attest::id::Digest::of(b"the host of n3 is powered off\n"));
+        let (none, hour) = (Duration::ZERO, Duration::from_secs(3600));
+        let mut silent = PowerProofs(fence(&replaced().0, None));
+        silent.0.devices.insert(n3.clone(), Device::failing());
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        silent.check_not_on(proof, none, hour).await.unwrap();
+        let why = silent.check_not_on(proof, hour, hour).await.unwrap_err();
+        assert!(why.contains("has restarted since"), "{why}");
+        devices.check_not_on(proof, hour, hour).await.unwrap();
+    }
+
+    #[tokio::test]
     async fn a_device_counts_for_a_replaced_host_only_once_it_names_the_new_key() {
         let (view, new) = replaced();
         let [n2, n3] = ["n2", "n3"].map(|name| name.parse::<MemberId>().unwrap());

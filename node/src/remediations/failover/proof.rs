@@ -99,8 +99,18 @@ impl PowerProofs {
         if proof != proof_of(member) || mutant::is("wait-excuses-a-host-that-is-on") {
             return Ok(());
         }
-        let report = self.report_on(member, age, limit).await;
-        report.map_or(Ok(()), |report| Err(format!("{report} since its fencing proof")))
+        let asked = Instant::now();
+        if let Some(report) = self.report_on(member, age, limit).await {
+            return Err(format!("{report} since its fencing proof"));
+        }
+        let age = age.saturating_add(asked.elapsed());
+        match self.0.device(member).ok().filter(|device| device.has_forgotten(age)) {
+            Some(device) => Err(format!(
+                "this agent has restarted since the fencing proof of {member}, and {} does not answer",
+                device.name()
+            )),
+            None => Ok(()),
+        }
     }
 }
 
