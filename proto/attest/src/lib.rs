@@ -60,6 +60,7 @@ pub mod key;
 pub mod ladder;
 pub mod leaf;
 pub mod log_time;
+mod loss;
 pub mod memory;
 pub mod merkle;
 pub mod mutant;

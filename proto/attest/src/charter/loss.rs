@@ -6,9 +6,9 @@
 
 use super::Charter;
 use crate::id::ClusterId;
+use crate::loss::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::mutant;
 use crate::operator_statement::Scope;
-use crate::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::proposal::Proposal;
 use crate::remediation::Kind;
 

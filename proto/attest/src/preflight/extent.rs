@@ -3,9 +3,9 @@
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
-use super::loss::{AcceptedLoss, Loss, UNRELATED};
 use crate::charter::Charter;
 use crate::log_time::{LogTime, Span};
+use crate::loss::{AcceptedLoss, Loss, UNRELATED};
 use crate::mutant;
 use crate::proposal::Param;
 use crate::text::UnknownWord;

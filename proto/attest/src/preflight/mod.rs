@@ -2,17 +2,16 @@
 //! action, and of the data that the action would lose (*no-harm*).
 
 mod extent;
-mod loss;
 
 use std::cmp::Reverse;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 pub use self::extent::{ACCEPTED_EXTENT_CHECK, EXTENT_CHECK, EXTENT_PARAM, Extent};
-pub use self::loss::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, MemberId, Origin, ProposalId};
 use crate::log_time::{LogTime, Span};
+pub use crate::loss::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::number::Epoch;
 use crate::proposal::Proposal;
 use crate::remediation::Class;

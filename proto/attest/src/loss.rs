@@ -9,7 +9,7 @@ use crate::text::{UnknownWord, decimal};
 /// The parameter that states the [`AcceptedLoss`] in the voted text.
 pub const ACCEPT_LOSS_PARAM: &str = "accept-loss";
 /// The word for the loss of data that has no history in common with the data that is kept.
-pub(super) const UNRELATED: &str = "unrelated";
+pub(crate) const UNRELATED: &str = "unrelated";
 
 /// A loss in the guarded system's own unit, revisions or blocks: `40`, `unknown` or `40+unknown`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
