@@ -13,6 +13,8 @@ use quorate_attest::id::CharterId;
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::number::{Epoch, LeafIndex};
 
+use super::section;
+
 const HEADER: &[u8] = b"quorate-amendments/v1\n";
 const NEWEST_HEADER: &[u8] = b"quorate-newest-amendment/v1\n";
 
@@ -52,11 +54,7 @@ impl Amendments {
             bytes.extend(NEWEST_HEADER);
             borsh::to_writer(&mut *bytes, newest)?;
         }
-        if self.shortening.is_empty() {
-            return Ok(());
-        }
-        bytes.extend(HEADER);
-        borsh::to_writer(bytes, &self.shortening)
+        section::write(bytes, HEADER, &self.shortening)
     }
 
     /// Reads what [`Self::write`] appended.
@@ -66,11 +64,10 @@ impl Amendments {
             bytes = rest;
             newest = Some(BorshDeserialize::deserialize(&mut bytes)?);
         }
-        let shortening = match bytes.strip_prefix(HEADER) {
-            Some(times) => borsh::from_slice(times)?,
-            None if bytes.is_empty() => BTreeMap::new(),
-            None => return Err(std::io::ErrorKind::InvalidData.into()),
-        };
+        let shortening = section::read(&mut bytes, HEADER)?;
+        if !bytes.is_empty() {
+            return Err(std::io::ErrorKind::InvalidData.into());
+        }
         Ok(Self { shortening, newest })
     }
 }

@@ -19,6 +19,7 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 
+use super::section;
 use crate::action::Action;
 
 const HEADER: &[u8] = b"quorate-bans/v1\n";
@@ -185,32 +186,19 @@ impl Bans {
 
     /// Appends the stored form to `bytes`.
     pub(super) fn write(&self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
-        if self.0.is_empty() {
-            return Ok(());
-        }
-        bytes.extend(HEADER);
-        borsh::to_writer(&mut *bytes, &*self.0)?;
+        section::write(bytes, HEADER, &*self.0)?;
         let harmed = self.0.iter().filter(|ban| !ban.harm_reporters.is_empty());
         let reporters: HarmReporters =
             harmed.map(|ban| (ban.proposal, ban.harm_reporters.clone())).collect();
-        if reporters.is_empty() {
-            return Ok(());
-        }
-        bytes.extend(HARM_HEADER);
-        borsh::to_writer(bytes, &reporters)
+        section::write(bytes, HARM_HEADER, &reporters)
     }
 
     /// Reads what [`Self::write`] appended, if anything, and advances `bytes`.
     pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
-        let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
-        *bytes = rest;
-        let mut all = Vec::<BanDecision>::deserialize(bytes)?;
-        if let Some(rest) = bytes.strip_prefix(HARM_HEADER) {
-            *bytes = rest;
-            let reporters = HarmReporters::deserialize(bytes)?;
-            for ban in &mut all {
-                ban.harm_reporters = reporters.get(&ban.proposal).cloned().unwrap_or_default();
-            }
+        let mut all: Vec<BanDecision> = section::read(bytes, HEADER)?;
+        let reporters: HarmReporters = section::read(bytes, HARM_HEADER)?;
+        for ban in &mut all {
+            ban.harm_reporters = reporters.get(&ban.proposal).cloned().unwrap_or_default();
         }
         Ok(Self(Arc::new(all)))
     }

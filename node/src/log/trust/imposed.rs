@@ -20,6 +20,7 @@ use quorate_attest::number::FencingToken;
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
 
+use super::section;
 use crate::action::{Action, fencing};
 
 const HEADER: &[u8] = b"quorate-imposed/v1\n";
@@ -165,18 +166,12 @@ impl Imposed {
 
     /// Appends the stored form to `bytes`.
     pub(super) fn write(&self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
-        if self.0.is_empty() {
-            return Ok(());
-        }
-        bytes.extend(HEADER);
-        borsh::to_writer(bytes, &*self.0)
+        section::write(bytes, HEADER, &*self.0)
     }
 
     /// Reads what [`Self::write`] appended, if anything, and advances `bytes`.
     pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
-        let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
-        *bytes = rest;
-        Ok(Self(Arc::new(Vec::deserialize(bytes)?)))
+        Ok(Self(Arc::new(section::read(bytes, HEADER)?)))
     }
 }
 

@@ -21,6 +21,7 @@ use quorate_attest::mutant;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 
+use super::section;
 use crate::action::{Action, fencing};
 
 const HEADER: &[u8] = b"quorate-isolations/v1\n";
@@ -225,19 +226,12 @@ impl Isolations {
 
     /// Appends the stored form to `bytes`.
     pub(super) fn write(&self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
-        if self.0.is_empty() {
-            return Ok(());
-        }
-        bytes.extend(HEADER);
-        borsh::to_writer(bytes, &*self.0)
+        section::write(bytes, HEADER, &*self.0)
     }
 
     /// Reads what [`Self::write`] appended, if anything, and advances `bytes`.
     pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
-        let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
-        *bytes = rest;
-        BTreeMap::<ClusterId, Cluster>::deserialize(bytes)
-            .map(|all| Self(all.into(), Arc::default()))
+        Ok(Self(Arc::new(section::read(bytes, HEADER)?), Arc::default()))
     }
 }
 

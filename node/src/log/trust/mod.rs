@@ -29,6 +29,7 @@ mod memory;
 mod pin;
 mod refused;
 mod registers;
+mod section;
 mod source;
 mod successor;
 mod view;
