@@ -155,10 +155,11 @@ fatal = true
 
     #[test]
     fn a_reading_names_its_first_cause() {
-        let sealed = Trouble::new("sealed", "it is sealed (by ana)", "unseal n1").unwrap();
+        let mut sealed = Trouble::new("sealed", "it is sealed (by ana)", "unseal n1").unwrap();
         let found = named("cause=\ncause=sealed by ana\r\ncause=broken", "/d");
-        let command = found.as_ref().and_then(|it| it.command.clone()).unwrap();
-        assert_eq!(found, Some(sealed.cured_by(command)));
+        sealed.command = found.as_ref().and_then(|it| it.command.clone());
+        assert!(sealed.command.is_some());
+        assert_eq!(found, Some(sealed));
         assert!(named("cause=broken", "/d").unwrap().is_fatal);
         assert!(named("cause=other", "/d").unwrap().cure.contains("[cause.other]"));
         assert_eq!(named("position=1", "/d"), None);

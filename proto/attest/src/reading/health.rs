@@ -93,12 +93,6 @@ impl Trouble {
         Some(Self { cause, detail, cure, command: None, signed_command: None, is_fatal: false })
     }
 
-    /// Adds the command that cures it.
-    #[must_use]
-    pub fn cured_by(self, command: impl Into<String>) -> Self {
-        Self { command: Some(command.into()), ..self }
-    }
-
     /// Returns the fixed command that runs the cure on the member's host, if that host has one.
     pub fn cure_on_host(&self) -> Option<shell::Command> {
         let is_plain = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';

@@ -19,7 +19,8 @@ const FROZEN_STATES: &str = include_str!("../frozen/reading-2-states.txt");
 fn with_health(members: &str, condition: MemberCondition, cause: &str) -> ClusterReport {
     let mut report = declaring(members, 60);
     let mut health = Health::new(condition, at(LOSS));
-    health.trouble = Trouble::new(cause, "it fails", "repair it").map(|it| it.cured_by("repair"));
+    health.trouble = Trouble::new(cause, "it fails", "repair it");
+    health.trouble.iter_mut().for_each(|it| it.command = Some("repair".to_owned()));
     report.members.iter_mut().for_each(|one| one.health = Some(health.clone()));
     report
 }
@@ -58,7 +59,8 @@ proptest! {
         peers in prop::collection::btree_map("[!-~]{1,200}", ("[ -~]{0,9}", any::<u32>()), 0..70),
     ) {
         let mut health = Health::new(Alive, at(1));
-        health.trouble = Trouble::new("sealed", &text, &text).map(|it| it.cured_by(&command));
+        health.trouble = Trouble::new("sealed", &text, &text);
+        health.trouble.iter_mut().for_each(|it| it.command = Some(command.clone()));
         for (name, (address, votes)) in &peers {
             let mut peer = Peer::new(name, *votes);
             peer.address = Some(address.clone());
