@@ -1,16 +1,23 @@
 //! Planned restarts, one member at a time.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, MemberId, Sentence};
-use quorate_attest::proposal::PLANNED_PARAM;
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, KeyName, MemberId, Sentence};
+use quorate_attest::proposal::{PLANNED_PARAM, Proposal};
+use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::remediation::Kind;
 use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::pb::v1::{GetStatusRequest, MemberState, MemberStatus};
 
+use crate::clock;
 use crate::failure::Failure;
-use crate::proposal::Draft;
+use crate::proposal::{Draft, open_draft};
 use crate::session::Session;
+
+/// The voting period of a restart that waits for no other person.
+const EXPIRES_ALONE: Duration = Duration::from_secs(60);
 
 /// Returns the members in the order of their restarts: the `named` ones, which are all checked, or
 /// else every member in service. `skipped` receives each member that is left out, and the reason.
@@ -70,13 +77,57 @@ pub fn draft(
     cluster: &ClusterId,
     member: &MemberId,
     reason: &Sentence,
-    expires: Duration,
+    expires: Option<Duration>,
 ) -> Result<Draft, Failure> {
     let invalid = |_| Failure::usage(format!("{member} cannot be a target"));
     let target = format!("member:{member}").parse().map_err(invalid)?;
     Ok(Draft {
         params: format!("{PLANNED_PARAM} yes").parse().into_iter().collect(),
-        expires: Some(expires),
+        expires,
         ..Draft::new(Kind::Restart, target, cluster.clone(), reason.clone())
     })
+}
+
+/// Completes the draft of a restart. By default, one that the agents and its `proposer` can decide expires
+/// soon, so that a refusal ends the sequence. Any other lives as long as every proposal of an operator.
+pub fn open(draft: Draft, charter: &Charter, proposer: KeyName) -> Result<Proposal, Failure> {
+    let is_default = draft.expires.is_none();
+    let mut proposal = open_draft(draft, charter, proposer)?;
+    let agents = charter.agents(&proposal.cluster).map(|line| line.key.name());
+    let at_hand: BTreeSet<KeyName> = agents.chain([&proposal.proposer]).cloned().collect();
+    let nobody = BTreeSet::new();
+    let electorate = Electorate::of_proposal(charter, &proposal, Silenced::NOBODY);
+    if is_default && electorate.is_some_and(|it| it.tally(&at_hand, &nobody, &nobody).is_won()) {
+        proposal.expires = clock::in_span(EXPIRES_ALONE)?;
+    }
+    Ok(proposal)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::charter::Version;
+    use quorate_attest::leaf::Leaf;
+
+    use super::*;
+
+    #[test]
+    fn a_restart_that_needs_a_second_person_lives_as_long_as_other_proposals() {
+        let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
+        let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
+        let mut charter = signed.statement;
+        charter.set_version(Version::V5);
+        let (agent, reason) = (&charter.agent[0], "a test".parse().unwrap());
+        let usual = 600 + charter.decision_wait(&agent.cluster).get() / 1_000;
+        for (loss, given, seconds) in
+            [("0", None, 60), ("7", None, usual), ("any", None, usual), ("7", Some(20), 20)]
+        {
+            let given = given.map(Duration::from_secs);
+            let mut asked = draft(&agent.cluster, &agent.member, &reason, given).unwrap();
+            asked.params.push(format!("accept-loss {loss}").parse().unwrap());
+            let before = clock::now_ms();
+            let proposal = open(asked, &charter, charter.operator[0].key.name().clone()).unwrap();
+            let opened = proposal.expires.get() - seconds * 1_000;
+            assert!((before..=clock::now_ms()).contains(&opened), "{loss} {given:?}");
+        }
+    }
 }

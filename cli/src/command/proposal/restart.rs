@@ -8,11 +8,12 @@ use quorate_attest::id::{ClusterId, MemberId, Sentence};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::shell;
 use quorate_attest::text::Statement as _;
+use quorate_ops::clock::now_ms;
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::guide::propose::{loss_param, proposer};
 use quorate_ops::guide::vote::approve_own;
-use quorate_ops::proposal::{open_draft, restart};
+use quorate_ops::proposal::restart;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, sentence};
 use quorate_proto::pb::v1::OpenProposalRequest;
@@ -47,9 +48,10 @@ pub(crate) struct RestartArgs {
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
-    /// How long each restart may wait for votes, floors and budgets
-    #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = parse_span)]
-    expires: Duration,
+    /// How long each restart may wait for votes, floors and budgets [default: 1m; if it needs another
+    /// operator, 10m and its waits]
+    #[arg(long, value_name = "SPAN", value_parser = parse_span)]
+    expires: Option<Duration>,
     /// How long to wait for each outcome beyond that
     #[arg(long, value_name = "SPAN", default_value = "10m", value_parser = parse_span)]
     outcome_timeout: Duration,
@@ -127,7 +129,7 @@ impl Rollout<'_> {
         draft.params.extend(args.accept_loss.map(loss_param).transpose()?);
         // An amendment may have taken effect since the last step.
         let charter = session.charter().await?;
-        let proposal = open_draft(draft, &charter, proposer(session)?)?;
+        let proposal = restart::open(draft, &charter, proposer(session)?)?;
         let request = OpenProposalRequest {
             text: proposal.text().into_bytes(),
             request_id: uuid::Uuid::new_v4().to_string(),
@@ -136,7 +138,9 @@ impl Rollout<'_> {
         let mut response = session.client.open_proposal(request).await?;
         approve_own(&proposal, signer, session, &mut response, *env).await?;
         let id = proposal.id().to_string();
-        let done = wait_for(session, &id, args.expires.saturating_add(args.outcome_timeout), env);
+        let left_s = proposal.expires.get().saturating_sub(now_ms()).div_ceil(1_000);
+        let limit = Duration::from_secs(left_s).saturating_add(args.outcome_timeout);
+        let done = wait_for(session, &id, limit, env);
         let exit = done.await?;
         if exit != Exit::Ok {
             let show = shell::quorate("proposal show").argument(short(&id));
