@@ -150,7 +150,7 @@ fn the_record_has_the_newest_version_whatever_its_flags() {
         init(directory.path(), "etcd", flags).good();
         let path = directory.path().join("prod/cluster-kv.toml");
         let record = fs::read_to_string(path).expect("the record");
-        assert!(record.contains("quorate-cluster/v2"), "{record}");
+        assert!(record.contains("quorate-cluster/v3"), "{record}");
     }
 }
 

@@ -20,7 +20,9 @@ use crate::deployment::config::{self, AgentAt, Coordinators};
 use crate::failure::{Failure, chain};
 use crate::tls::{self, Authority};
 
-const FORMAT: &str = "quorate-join-grant/v1";
+const FORMAT: &str = "quorate-join-grant/v2";
+/// Version 1 only lacks `member_certificate`, and so needs no reader of its own.
+const READABLE: [&str; 2] = ["quorate-join-grant/v1", FORMAT];
 const SIGNED_FORMAT: &str = "quorate-signed-grant/v1";
 /// The largest grant: a charter, and the configuration of an agent with its playbooks.
 const BYTES_MAX: u64 = 8 << 20;
@@ -39,7 +41,7 @@ pub struct Issuer<'a> {
     pub describe: Describe<'a>,
 }
 
-/// `quorate-join-grant/v1`, or with an operator's signature `quorate-signed-grant/v1`.
+/// `quorate-join-grant/v2`, or with an operator's signature `quorate-signed-grant/v1`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
@@ -72,8 +74,8 @@ impl Envelope {
     pub(super) fn open(bytes: &[u8]) -> Result<Grant, String> {
         let envelope = serde_json::from_slice::<Self>(bytes).ok();
         let Self { approval, grant, .. } = envelope
-            .filter(|it| it.format == SIGNED_FORMAT && it.grant.format == FORMAT)
-            .ok_or_else(|| format!("it is no {SIGNED_FORMAT}"))?;
+            .filter(|it| it.format == SIGNED_FORMAT && READABLE.contains(&it.grant.format.as_str()))
+            .ok_or_else(|| format!("it is no {SIGNED_FORMAT} with a grant up to {FORMAT}"))?;
         Ok(Grant { approval: Some(approval), ..grant })
     }
 }
@@ -172,9 +174,9 @@ impl Grant {
         if value["format"] == SIGNED_FORMAT {
             return Envelope::open(text.as_bytes()).map_err(refused);
         }
-        if value["format"] != FORMAT {
+        if !READABLE.iter().any(|known| value["format"] == *known) {
             let formats = format!("{FORMAT} and {SIGNED_FORMAT}");
-            return Err(refused(format!("this release reads only the formats {formats}")));
+            return Err(refused(format!("this release reads only the formats up to {formats}")));
         }
         serde_json::from_value(value).map_err(parsed)
     }
@@ -342,5 +344,22 @@ impl<'a> Issuer<'a> {
             ));
         }
         Ok(files)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_grants_of_both_versions_keep_their_fingerprints() {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
+        for (folder, has_certificate) in [("join", false), ("grant-2", true)] {
+            let folder = fixtures.join(folder);
+            let grant = Grant::read(&folder.join("host1.grant")).unwrap();
+            let frozen = crate::files::read_edited(&folder.join("grant.fingerprint")).unwrap();
+            assert_eq!(grant.fingerprint().to_string(), frozen.trim());
+            assert_eq!(grant.roles[1].member_certificate.is_some(), has_certificate);
+        }
     }
 }

@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::cluster::ClusterArgs;
 use super::system::SystemArgs;
 
-const FORMAT: &str = "quorate-cluster/v2";
-/// It has a subset of today's keys, and so needs no reader of its own.
-const FORMAT_1: &str = "quorate-cluster/v1";
+const FORMAT: &str = "quorate-cluster/v3";
+/// The older ones have a subset of today's keys, and so need no reader of their own.
+const READABLE: [&str; 3] = ["quorate-cluster/v1", "quorate-cluster/v2", FORMAT];
 const HEADER: &str =
     "# The flags of a guarded cluster. `quorate join` configures new agents from them.\n";
 
@@ -138,8 +138,7 @@ impl Record {
         }
         let mut record: Self = toml::from_str(&files::read_edited(&path)?)
             .map_err(|error| invalid(redact::parser_message(&error)))?;
-        let is_known = matches!(record.format.as_str(), FORMAT | FORMAT_1);
-        if !is_known || record.cluster != cluster.as_str() {
+        if !READABLE.contains(&record.format.as_str()) || record.cluster != cluster.as_str() {
             return Err(invalid(format!(
                 "expected format = \"{FORMAT}\" and cluster = \"{cluster}\""
             )));
@@ -230,9 +229,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_frozen_records_of_both_versions_are_written_back_whole() {
+    fn the_frozen_records_of_all_versions_are_written_back_whole() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
-        for (folder, cluster) in [("join", "kv"), ("cluster-2", "kv"), ("cluster-2", "chain")] {
+        for (folder, cluster) in
+            [("join", "kv"), ("cluster-2", "kv"), ("cluster-2", "chain"), ("cluster-3", "kv")]
+        {
             let folder = fixtures.join(folder);
             let record = Record::read(&folder, &cluster.parse().unwrap()).unwrap();
             let text = files::read_edited(&folder.join(format!("cluster-{cluster}.toml"))).unwrap();

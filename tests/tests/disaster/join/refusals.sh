@@ -30,7 +30,7 @@ refused 'for another key' quorate join accept h1 h2.grant
 refused 'no such key' quorate join accept ana h1.grant
 refused 'its fingerprint is' quorate join accept h1 h1.grant --fingerprint "sha256:$(printf '%064d' 0)"
 refused 'not a valid grant' quorate join accept h1 h1.request
-sed 's|quorate-join-grant/v1|quorate-join-grant/v2|' h1.grant > newer
+sed 's|quorate-join-grant/v2|quorate-join-grant/v3|' h1.grant > newer
 refused 'reads only the format' quorate join accept h1 newer
 sed 's|"agent.toml":|"../outside.toml": "", &|' h1.grant > escaping
 refused 'the grant is damaged' quorate join accept h1 escaping
