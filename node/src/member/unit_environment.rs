@@ -118,11 +118,13 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_private_and_equal_for_two_runs() {
+    fn a_record_is_private_and_equals_the_frozen_one_in_every_run() {
         let folder = tempfile::tempdir().unwrap();
         let variables = [("ETCD_NAME", "n=1\n"), ("INVOCATION_ID", "7")];
         let launch = Launch::new(["etcd"], variables.map(|(a, b)| (a.into(), b.into())), None);
         record(folder.path(), &launch);
+        let frozen = include_bytes!("../../tests/fixtures/environment-v1");
+        assert_eq!(file::read(folder.path().join(RECORD), file::SYSTEM_BYTES_MAX).unwrap(), frozen);
         let expected = Variables::from([("ETCD_NAME".into(), "n=1\n".into())]);
         assert_eq!(recorded(folder.path()), Some(expected));
         assert_eq!(folder.path().join(RECORD).metadata().unwrap().mode() & 0o777, 0o600);

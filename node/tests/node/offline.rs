@@ -20,6 +20,7 @@ use quorate_attest::operator_statement::Override;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_node::config::Config;
 use quorate_node::gate::grounds::{
@@ -541,6 +542,21 @@ fn a_permit_of_the_last_hour_rules_out_a_mere_attestation_that_its_member_is_sto
     let of_n2 = declaration.param.iter_mut().find(|it| it.to_string() == "fenced n2 attest:off");
     of_n2.expect("it lists n2").extra = "attest:stays-off".parse().ok();
     guard.sign_vote_on(&ana, &declaration, VoteChoice::Approve).expect("no permit survives a boot");
+}
+
+#[test]
+fn the_frozen_permit_is_written_unchanged_and_binds_its_key() {
+    let frozen = include_str!("../fixtures/guard-permit-1/key.pem.guard");
+    let request = StartRequest::parse(include_str!("../fixtures/guard-permit-1/request"));
+    let mut site = Site::new();
+    let (ana, guard) = (note_signer("operator", "ana"), site.guard());
+    // An hour before the year 2100.
+    let signed_at = LogTime::new(4_102_441_200_000).expect("a time");
+    guard.sign_permit(&ana, &request.expect("a request"), None, signed_at).expect("a permit");
+    let written = fs::read_to_string(site.directory.path().join("ana.pem.guard"));
+    assert_eq!(written.expect("the guard"), frozen);
+    let refused = guard.sign_vote_on(&ana, &site.declaration(), VoteChoice::Approve);
+    assert!(matches!(refused, Err(GuardError::Permitted { .. })), "{refused:?}");
 }
 
 /// A fake of a key whose holder declines every prompt.

@@ -182,4 +182,16 @@ mod tests {
         assert!(!pinned_grant(&seen).pins_sinks(&other));
         assert!(!pinned_grant(&[]).pins_sinks(&seen));
     }
+
+    #[test]
+    fn the_frozen_pins_are_those_of_the_frozen_grant_and_name_the_frozen_texts() {
+        let frozen = include_str!("../../../../tests/fixtures/pins-1/rules");
+        let texts = parse(include_bytes!("../../../../tests/fixtures/pins-1/join.settings"));
+        let grant = pinned_grant(&[r#"["/bin/cat"]"#.to_owned(), r#"["page","-v"]"#.to_owned()]);
+        let charter = Signed::<Charter>::parse(grant.charter.as_bytes()).unwrap().statement;
+        let pins = Vec::from_iter(charter.rule.iter().filter(|line| pinned_key(line).is_some()));
+        let written = Vec::from_iter(pins.iter().map(|line| format!("rule {line}")));
+        assert_eq!(written, Vec::from_iter(frozen.lines()));
+        assert!(pins.iter().all(|line| texts.iter().any(|text| text.belongs_to(line))));
+    }
 }

@@ -68,3 +68,24 @@ pub(super) fn is_accepted(data_dir: &Path, directory: Option<&Path>) -> bool {
 pub(super) fn spend(data_dir: &Path) -> io::Result<()> {
     durable::remove(&data_dir.join(FILE))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_acceptance_counts_only_with_this_boot_and_directory() {
+        let frozen = include_str!("../../../tests/fixtures/accepted-disk-v1");
+        let folder = tempfile::tempdir().unwrap();
+        let counts = |stored: &str| {
+            fs::write(folder.path().join(FILE), stored).unwrap();
+            is_accepted(folder.path(), Some(folder.path()))
+        };
+        let (found, boot) = (folder.path().metadata().unwrap(), Boot::current().unwrap());
+        let here = frozen.replace("2049 131074", &format!("{} {}", found.dev(), found.ino()));
+        let now =
+            |stored: &str| stored.replace("6f1c0e52-8a4d-4b7e-9c35-2d0a7be41f68", boot.as_str());
+        assert!(counts(&now(&here)));
+        assert!(!counts(&here) && !counts(&now(frozen)));
+    }
+}

@@ -60,3 +60,17 @@ sections! {
     9 => false_alarms: super::false_alarm::FalseAlarms,
     10 => incarnations: super::tokens::Incarnations,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_incarnations_open_and_are_written_back_unchanged() {
+        let frozen = include_bytes!("../../tests/frozen/incarnations-section-10.borsh");
+        let read: V3 = borsh::from_slice(frozen).unwrap();
+        let ended = read.incarnations["kv"].iter().map(|(last, of)| (last.get(), of.get()));
+        assert_eq!(Vec::from_iter(ended), [(4, 1), (9, 3)]);
+        assert_eq!(borsh::to_vec(&read).unwrap(), frozen);
+    }
+}

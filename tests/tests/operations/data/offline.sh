@@ -36,6 +36,8 @@ HELD=sha256:$(basename store/kv/*.held .held)
 says "other-deployment=yes .*$HELD n1 .* position 7 7 bytes NOT VERIFIED writer held example.org/frozen/1-" data list
 holds "(.otherDeployments | map(.sequence)) == [\"2\", \"1\"] and .suggested == \"$FROZEN\" and .problems == []" \
     data list --config "$(config 1)"
+cp -r "$ROOT/tests/fixtures/member-backup-checked-1/kv" store/
+says "$HELD n1 .* position 7 7 bytes verified" data list
 says '3 entries match the digest' data verify "$HELD"
 says 'no backup of n1 is held' data release
 
