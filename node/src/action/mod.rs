@@ -453,6 +453,11 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         true
     }
 
+    /// Returns whether the action may restart this host's member, although that is not its target. No effect.
+    async fn restarts_member(&self, _action: &Action) -> bool {
+        false
+    }
+
     /// Returns its optional roles.
     fn roles(&self) -> Roles<'_> {
         Roles::default()

@@ -16,7 +16,8 @@ use super::registry::{is_capability, parameters_of};
 use crate::action::chain::Chain;
 use crate::action::role::{ClusterView, MemberControl, Starts};
 use crate::action::{
-    Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused, Unsaved,
+    Action, Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused,
+    Unsaved,
 };
 use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
@@ -83,6 +84,14 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the effect of `action` on this host's member, given the one that its kind has there.
+    pub(crate) async fn touch(&self, action: &Action, by_kind: Touch) -> Touch {
+        match self.of(action.kind) {
+            Ok(adapter) if adapter.restarts_member(action).await => Touch::Restart,
+            _ => by_kind,
+        }
     }
 
     /// Reads what the member would come back with, if `touch` stops or starts it and may lose data.

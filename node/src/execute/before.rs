@@ -56,7 +56,7 @@ impl Executor {
         };
         let (charter, proposal) = (history.charter(), &order.decision().proposal);
         let Some(own) = charter.agent(&self.name).map(|line| &line.member) else { return Ok(()) };
-        let touch = touch_of(history, proposal, own);
+        let touch = self.adapters.touch(&order.action, touch_of(history, proposal, own)).await;
         prepared.preconditions.extend(can_start_again(&self.adapters, touch));
         let start = StartKind::of(charter, proposal);
         if let Some(kind) = start {
@@ -147,6 +147,7 @@ pub(super) fn at_gate(proposal: &Proposal) -> AcceptedLoss {
     match proposal.kind.touch() {
         Touch::Rejoin | Touch::Replace => AcceptedLoss::Any,
         Touch::Start | Touch::Restart => AcceptedLoss::of(proposal),
+        Touch::Nothing if proposal.kind == Kind::RestartDependency => AcceptedLoss::of(proposal),
         Touch::Nothing | Touch::Stop | Touch::Promote => AcceptedLoss::UpTo(Loss::NONE),
     }
 }

@@ -1,5 +1,6 @@
 //! Calls to systemd's manager over D-Bus. Errors distinguish a refusal from a missing reply.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -172,6 +173,32 @@ pub(crate) async fn call<B: Serialize + DynamicType + Sync>(
     body: &B,
 ) -> Result<OwnedObjectPath, BusFailed> {
     Ok(send(bus, method, body).await?.body().deserialize()?)
+}
+
+/// Returns whether systemd passes a restart of `unit` on to `other`, perhaps through further units.
+pub(crate) fn restart_reaches<'a>(
+    address: &'a str,
+    unit: &'a str,
+    other: &'a str,
+) -> BoxFuture<'a, Result<bool, BusFailed>> {
+    Box::pin(async move {
+        let bus = connect(address).await?;
+        let path: OwnedObjectPath = call(&bus, "LoadUnit", &other).await?;
+        // Either may be given by an alias.
+        let names: Vec<String> = property(&bus, &path, UNIT, "Names").await?;
+        let (mut open, mut seen) = (vec![unit.to_owned()], BTreeSet::new());
+        while let Some(name) = open.pop() {
+            if names.contains(&name) {
+                return Ok(true);
+            }
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &name.as_str()).await?;
+            for relation in ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf"] {
+                let units: Vec<String> = property(&bus, &path, UNIT, relation).await?;
+                open.extend(units.into_iter().filter(|it| seen.insert(it.clone())));
+            }
+        }
+        Ok(false)
+    })
 }
 
 /// Clears a unit's failures, which count towards its start limit even for a requested start.

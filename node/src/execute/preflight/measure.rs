@@ -81,7 +81,7 @@ impl Measurer {
             .extend(self.readings.check_start((&action, member), &all, reader).await);
         let known_data = Box::pin(restart_condition(&self.adapters, &action)).await;
         measured.preconditions.extend(known_data);
-        let touch = touch_of(history, proposal, member);
+        let touch = self.adapters.touch(&action, touch_of(history, proposal, member)).await;
         measured.preconditions.extend(can_start_again(&self.adapters, touch));
         let unsaved = self.adapters.unsaved(touch, self.deadline).await;
         if touch == Touch::Start && measured.replaces_data {

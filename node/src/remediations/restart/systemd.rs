@@ -24,7 +24,9 @@ use crate::action::{
 use crate::host::procfs;
 use crate::member::site::Site;
 use crate::member::startup::{StartWait, Startup};
-use crate::member::systemd_bus::{BusFailed, CALL, State, call, connect, reset_failed, within};
+use crate::member::systemd_bus::{
+    BusFailed, CALL, State, call, connect, reset_failed, restart_reaches, within,
+};
 use crate::member::systemd_unit::{MemberUnit, system_bus};
 use crate::member::text::list;
 use crate::member::wait::Wait;
@@ -352,6 +354,18 @@ impl Adapter for SystemdAdapter {
             }),
         );
         Description { system: "systemd".into(), judges: kinds.clone(), kinds, gaps }
+    }
+
+    async fn restarts_member(&self, action: &Action) -> bool {
+        let (Ok(unit), Some(member)) = (self.unit(action), self.member_unit()) else {
+            return false;
+        };
+        // systemd passes a restart on only to a unit that runs.
+        action.kind == Kind::RestartDependency
+            && !self.state(member).await.is_ok_and(|state| state.is_at_rest())
+            && within(CALL, restart_reaches(&self.address, &unit.name, &member.name))
+                .await
+                .unwrap_or(true)
     }
 
     fn roles(&self) -> Roles<'_> {

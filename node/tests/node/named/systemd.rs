@@ -45,6 +45,8 @@ struct Unit {
     at_start_limit: AtomicBool,
     /// It is a oneshot with `RemainAfterExit=`, which has no main process.
     is_oneshot: AtomicBool,
+    /// The units that name it in `PartOf=`.
+    parts: std::sync::OnceLock<Vec<String>>,
 }
 
 impl Unit {
@@ -139,6 +141,31 @@ impl UnitPage {
     #[zbus(property)]
     fn load_state(&self) -> String {
         "loaded".into()
+    }
+
+    #[zbus(property)]
+    fn names(&self) -> Vec<String> {
+        vec!["member.service".into()]
+    }
+
+    #[zbus(property)]
+    fn required_by(&self) -> Vec<String> {
+        vec!["backup.service".into()]
+    }
+
+    #[zbus(property)]
+    fn requisite_of(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    #[zbus(property)]
+    fn bound_by(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    #[zbus(property)]
+    fn consists_of(&self) -> Vec<String> {
+        self.0.parts.get().cloned().unwrap_or_default()
     }
 
     #[zbus(property)]
@@ -267,6 +294,17 @@ async fn a_failed_unit_is_restarted_once_and_stays_active() {
     let again = site.adapter.execute(&prepared, &order(SOON)).await;
     assert_eq!(again.answer, Answer::AlreadyApplied, "{again:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_dependency_restarts_the_member_only_if_systemd_passes_that_on() {
+    let (site, restart) = (site().await, action(Kind::RestartDependency, TARGET));
+    site.unit.start();
+    assert!(!site.adapter.restarts_member(&restart).await);
+    site.unit.parts.set(vec!["member.service".into()]).expect("set once");
+    assert!(site.adapter.restarts_member(&restart).await);
+    site.unit.active.store(false, SeqCst);
+    assert!(!site.adapter.restarts_member(&restart).await, "a stopped member stays so");
 }
 
 /// systemd may wait 90 s for a hung process to stop before it starts the unit anew: until then a restart
