@@ -198,7 +198,9 @@ impl Cost {
 
     fn accepted(&self) -> String {
         if self.param(ACCEPT_LOSS_PARAM).is_none() {
-            return "not stated, so no known loss".to_owned();
+            let unless = ", except what the charter's failover-loss allows an agent's proposal";
+            let unless = if self.kind == Kind::Failover { unless } else { "" };
+            return format!("not stated, so no known loss{unless}");
         }
         let accepted = AcceptedLoss::among(&self.params);
         let extent = Extent::accepted(&self.params);
@@ -401,6 +403,13 @@ mod tests {
             assert!(said.contains(words), "{said}");
             assert_eq!(said.contains("does not cover"), !is_covered, "{said}");
         }
+    }
+
+    #[test]
+    fn a_failover_that_states_no_loss_names_the_charters_allowance() {
+        let said = |kind| sentence(&proposal(kind, "member:n2", &[]));
+        assert!(said("failover").contains("except what the charter's failover-loss allows"));
+        assert!(said("activate-region").ends_with("not stated, so no known loss"));
     }
 
     #[test]
