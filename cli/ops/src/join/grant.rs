@@ -126,7 +126,7 @@ impl Grant {
         if let Some((role, keys)) = &request.agent {
             let (key, mut part) = issuer.part(Role::Agent, keys, Vec::new())?;
             part.files = issuer.agent_files(key, role, &current, &mut warnings)?;
-            part.member_certificate = issuer.member_certificate(key, keys)?;
+            part.member_certificate = issuer.member_certificate(key, keys, &mut warnings)?;
             part.journal = Some(request.journal().to_string());
             roles.push(part);
         }
@@ -284,6 +284,7 @@ impl<'a> Issuer<'a> {
         &self,
         key: &VerifierKey,
         keys: &Keys,
+        warnings: &mut Vec<String>,
     ) -> Result<Option<tls::members::Granted>, Failure> {
         let charter = &self.charter.statement;
         let line = charter.agent(key.name()).ok_or_else(|| Failure::usage("no such agent"))?;
@@ -292,6 +293,14 @@ impl<'a> Issuer<'a> {
         let Some(host) = include.and_then(|it| it.certified_host.clone()) else { return Ok(None) };
         let folder = tls::members::folder(&cluster.directory, &line.cluster);
         if self.authority.is_none() && !folder.exists() {
+            warnings.push(format!(
+                "the grant has no certificate for the member {}, which cannot start without one: {} \
+                 is missing; copy that folder here and run `quorate join grant`, or put tls.key, \
+                 tls.pem and ca.pem of the members' authority into {}/ in its agent's folder",
+                line.member,
+                folder.display(),
+                quorate_node::profile::MEMBER_TLS
+            ));
             return Ok(None);
         }
         let identity = Identity::new(charter.origin.network.clone(), Role::Agent, id_of(key))

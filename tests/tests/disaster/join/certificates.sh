@@ -25,6 +25,9 @@ rm -r prod/agent-n3
 
 follow replace-a-host 'Replace an agent' "s/10.0.0.9:2379/$(at 26)/" '/rejoin/d'
 is_public host3.request host3.grant
+mv prod/members-kv elsewhere
+says 'no certificate for the member n3' quorate join grant host3.request --deployment prod --own-ca
+mv elsewhere prod/members-kv
 eventually reports n3 down
 quorate automation resume --reason 'n3 may rejoin'
 follow replace-a-host 'Replace an agent' '/rejoin/!d' 's/.*/eventually & -o json > proposal.json/'
