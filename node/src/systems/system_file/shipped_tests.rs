@@ -171,9 +171,11 @@ fn a_consul_disk_has_the_servers_id_only_if_its_log_or_newest_snapshot_lists_it(
         ("node-id", "a1", "none"),
         ("raft/raft.db", "\0a1\0", "a1"),
         ("raft/raft.db", "\0b2\0", "none"),
-        ("raft/snapshots/9-70-1/meta.json", "a1", "a1"),
+        ("raft/snapshots/9-70-1/state.bin", "a1", "none"),
+        ("raft/snapshots/9-70-1/meta.json", "a1,\"Size\":2,", "a1"),
         ("raft/snapshots/11-90-1.tmp/meta.json", "", "a1"),
-        ("raft/snapshots/10-80-1/meta.json", "b2", "none"),
+        ("raft/snapshots/10-80-1/meta.json", "b2,\"Size\":2,", "a1"),
+        ("raft/snapshots/10-80-1/state.bin", "a1", "none"),
         ("raft/wal/1.wal", "a1", "a1"),
     ] {
         let path = data.path().join(name);
@@ -372,7 +374,49 @@ fn a_consul_server_that_was_down_for_over_a_week_is_explained_and_can_start_alon
         std::fs::write(&metadata, text).unwrap();
         assert_eq!(run(when).success(), applies, "{hours}");
     }
-    std::fs::create_dir(data.path().join("raft")).unwrap();
+    assert!(consul_alone(data.path(), 70).is_some() && !metadata.exists());
+}
+
+/// Prepares a start alone, in which Consul recovers `data` up to `index`. Returns the index that it starts from.
+fn consul_alone(data: &Path, index: u64) -> Option<u64> {
+    let file = SystemFile::load("consul").unwrap();
     let before = file.scripts().into_iter().find(|it| it.setting == "[alone] before").unwrap();
-    assert!(run(before).success() && !metadata.exists());
+    let snapshot = data.join(format!("raft/snapshots/3-{index}-9"));
+    std::fs::create_dir_all(data.join("raft")).unwrap();
+    std::fs::write(data.join("node-id"), "a1").unwrap();
+    let stub = format!(
+        "date() {{ echo 1735689600; }}; consul() {{ mkdir -p '{0}'; rm -f '{0}/../../peers.json'; \
+         echo '\"Index\":{index}' >'{0}/meta.json'; }}",
+        snapshot.display()
+    );
+    run(before, &stub, Values::new("dc1", "n1"), data).status.success().then(|| {
+        let meta = std::fs::read_to_string(snapshot.join("meta.json")).unwrap();
+        meta.trim().strip_prefix("\"Index\":").unwrap().parse().unwrap()
+    })
+}
+
+#[test]
+fn a_consul_survivor_skips_indexes_unless_it_has_recovered_less_than_was_read() {
+    for (recovered, start) in [(90, Some(1_000_000_090)), (80, Some(1_000_000_080)), (70, None)] {
+        let data = tempfile::tempdir().unwrap();
+        let newest = data.path().join("raft/snapshots/3-80-1");
+        std::fs::create_dir_all(&newest).unwrap();
+        std::fs::write(newest.join("state.bin"), "").unwrap();
+        std::fs::write(newest.join("meta.json"), "\"Size\":0,").unwrap();
+        assert_eq!(consul_alone(data.path(), recovered), start);
+    }
+}
+
+#[test]
+fn a_zookeeper_survivor_skips_the_epochs_that_it_may_have_missed() {
+    let file = SystemFile::load("zookeeper").unwrap();
+    let before = file.scripts().into_iter().find(|it| it.setting == "[alone] before").unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let (accepted, config) = (data.path().join("version-2/acceptedEpoch"), data.path().join("cfg"));
+    std::fs::create_dir(data.path().join("version-2")).unwrap();
+    std::fs::write(&accepted, "7").unwrap();
+    std::fs::write(&config, "").unwrap();
+    let stub = format!("realpath() {{ echo '{}'; }}", config.display());
+    assert!(run(before, &stub, Values::new("zk", "n1"), data.path()).status.success());
+    assert_eq!(std::fs::read_to_string(accepted).unwrap(), "1007");
 }
