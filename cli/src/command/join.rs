@@ -62,7 +62,7 @@ With parties it asks before it writes. A script passes the digest that --dry-run
     #[command(after_help = "\
 Examples:
   quorate join cluster --cluster web --members w1=a:80,w2=b:80,w3=c:80 --command nginx
-  quorate join cluster --cluster db --adapter etcd --members d1=a:2379,d2=b:2379,d3=c:2379
+  quorate join cluster --cluster db --adapter etcd --members d1,d2,d3
 
 It takes the cluster's flags of `init` and writes cluster-NAME.toml. Approving the requests of all
 its agents adds the cluster to the charter.")]

@@ -43,11 +43,14 @@ fn etcd_gets_a_gated_command_an_adapter_playbooks_and_a_recovery_time() {
 }
 
 #[test]
-fn a_generated_etcd_is_open_to_the_network_only_at_given_addresses_and_with_a_warning() {
+fn a_generated_etcd_is_open_to_the_network_only_at_given_private_addresses_and_with_a_warning() {
     for (members, listens, is_open) in [
         ("n1,n2,n3", "https://0.0.0.0:2379", false),
         ("n1=localhost:9001,n2=localhost:9002,n3=localhost:9003", "http://127.0.0.1:9002", false),
         ("n1=10.0.0.1:2379,n2=10.0.0.2:2379,n3=10.0.0.3:2379", "http://10.0.0.2:2379", true),
+        ("n1=10.0.0.1:2379,n2=10.0.0.2:2379,n3=11.0.0.3:2379", "https://10.0.0.2:2379", false),
+        ("n1=[fd00::1]:1,n2=[fd00::2]:1,n3=[fd00::3]:1", "http://[fd00::2]:1", true),
+        ("n1=[2a00::1]:1,n2=[2a00::2]:1,n3=[2a00::3]:1", "https://[2a00::2]:1", false),
     ] {
         let (said, config) = configured("etcd", &["--members", members]);
         let command = command_of(&config);

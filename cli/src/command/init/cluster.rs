@@ -1,5 +1,6 @@
 //! The flags that describe a guarded cluster.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -53,13 +54,14 @@ pub(in crate::command) struct ClusterArgs {
 
 impl ClusterArgs {
     /// Turns on `--make-certificates` if the system has it, and no flag says how its members are reached
-    /// or started. An address in `--members` is one at which the user's clients expect plain HTTP.
+    /// or started. At a private address or a name in `--members`, the user's clients expect plain HTTP.
     pub(in crate::command) fn secure_by_default(&mut self) {
         let flags = Flags::new(&serde_json::json!(self.system));
         let chosen = ["--unit", "--service", "--member-ca", "--peer-urls"];
+        let addresses = || self.members.iter().filter_map(|member| member.address.as_deref());
         self.system.make_certificates |= self.command.is_none()
             && self.probe.is_empty()
-            && self.members.iter().all(|member| member.address.is_none())
+            && (addresses().next().is_none() || addresses().any(is_public))
             && !flags.names().any(|flag| chosen.contains(&flag))
             && systems::profile(self.adapter.as_str())
                 .is_some_and(|system| system.flags.contains(&MAKE_CERTIFICATES));
@@ -80,4 +82,17 @@ impl ClusterArgs {
         options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster).into());
         options
     }
+}
+
+/// Returns whether `address` has an IP address that the internet routes.
+fn is_public(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok_and(|it| match it.ip().to_canonical() {
+        IpAddr::V4(ip) => {
+            // Carriers and overlay networks use the first range, and laboratories the second.
+            let is_reserved = matches!(ip.octets(), [100, 64..=127, ..] | [198, 18 | 19, ..]);
+            let is_local = ip.is_private() || ip.is_loopback() || ip.is_link_local();
+            !(is_local || is_reserved || ip.is_documentation())
+        }
+        IpAddr::V6(ip) => matches!(ip.segments(), [0x2000..=0x3fff, ..]),
+    })
 }

@@ -54,7 +54,7 @@ pub(super) struct SystemArgs {
     #[arg(long, value_name = "FILE")]
     member_ca: Option<String>,
     /// Make an authority and certificates for the generated etcd, which then asks every client for one
-    /// [default: if --members gives no address]
+    /// [default: if --members gives no address, or a public one]
     #[arg(long, conflicts_with_all = ["command", "unit", "service", "member_ca"])]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) make_certificates: bool,

@@ -15,7 +15,7 @@ step 'charter sign'
 refused 'the first charter is refused' quorate join grant ./*.request --deployment prod --note ana.note
 step 'join grant'
 is_public ./*.request ./*.grant ./*.note
-[ "$(grep -rl 'PRIVATE KEY' prod)" = prod/ca.key ]
+[ "$(grep -rl --exclude-dir=members-kv 'PRIVATE KEY' prod)" = prod/ca.key ]
 for host in host1 host2 host3; do step 'accept host1|^start ' "s/host1/$host/g"; done
 step 'accept ana|^export |quorate status'
 sha256sum --check --quiet keys
@@ -25,7 +25,8 @@ says 'rule kv host-1 n1' quorate charter show --text
 for host in host1 host2 host3; do
     eventually quorate agent start-member --config "$host/agent/agent.toml"
 done
-eventually etcdctl --endpoints "$(at 22)" put founded yes
+client=prod/members-kv/client
+eventually etcdctl --cacert $client/ca.pem --cert $client/tls.pem --key $client/tls.key --endpoints "https://$(at 22)" put founded yes
 eventually says 'n1 ✔ up .* n2 ✔ up .* n3 ✔ up' quorate status
 follows_the_log host2/agent ana/operator/key.pem chen/operator/key.pem
 echo passed

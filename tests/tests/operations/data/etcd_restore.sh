@@ -1,11 +1,12 @@
 # shellcheck shell=bash
 # All three etcd members lose their data. PAGE has the commands of the how-to, which run as written
-# except for addresses, the agent's path and the answers to prompts.
+# except for addresses, TLS, the agent's path and the answers to prompts.
 
 # Runs command number $1 of the page, with more arguments.
 page() {
     local typed=${PAGE[$1]}
     typed=${typed/n1=10.0.0.1:2379,n2=10.0.0.2:2379,n3=10.0.0.3:2379/$(members)}
+    typed=${typed/--make-certificates/}
     typed=${typed/https:\/\/s3.example.org/$S3}
     typed=${typed/\/etc\/quorate\/s3.credentials/$CREDENTIALS}
     eval "confirmed $typed \"\${@:2}\""
