@@ -173,6 +173,16 @@ mod tests {
     }
 
     #[test]
+    fn the_frozen_run_is_understood_and_written_back_unchanged() {
+        let frozen = include_str!("../../../tests/fixtures/redis-run-v1");
+        let (run, state) = (Run::parse(frozen).unwrap(), tempfile::tempdir().unwrap());
+        assert_eq!(run.ended(), Some(Duration::from_secs(1_700_000_000)));
+        assert!(run.0.is_replica() && run.0.get("dir") == Some("/var/lib/redis data"));
+        run.store(state.path()).unwrap();
+        assert_eq!(std::fs::read_to_string(state.path().join(FILE)).unwrap(), frozen);
+    }
+
+    #[test]
     fn only_a_power_cut_takes_an_unflushed_tail() {
         let this = format!("boot {}", this_boot());
         for (lines, may_lack) in [
