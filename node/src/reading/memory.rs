@@ -17,6 +17,8 @@ use quorate_platform::file;
 use crate::host::durable;
 
 const FIRST_LINE: &str = "quorate-reading-state/v2";
+/// It adds the vanished data, and is written only while there is some.
+const FIRST_LINE_V3: &str = "quorate-reading-state/v3";
 /// A member that has not participated for this long is reported as idle. An election is shorter.
 const IDLE_AFTER: Span = Span::from_secs(3);
 
@@ -484,13 +486,15 @@ impl MemberMemory {
 
     /// Saves it durably. This call blocks.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let mut writer = TextWriter::start(FIRST_LINE);
+        let first_line = if self.known.lost.is_some() { FIRST_LINE_V3 } else { FIRST_LINE };
+        let mut writer = TextWriter::start(first_line);
         writer
             .line("data-decision", self.data_decision)
             .line("may-fall", self.may_fall)
             .line("granted", format!("{} {}", self.granted.0, self.granted.1))
             .line("gate-findings", self.gate_findings);
         self.known.write(&mut writer);
+        self.known.write_lost(&mut writer);
         let text = writer.finish() + &self.note.as_ref().map(ReadingNote::text).unwrap_or_default();
         durable::replace(&Self::path(data_dir), text.as_bytes())
     }
@@ -509,7 +513,8 @@ impl MemberMemory {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (mut memory, mut reader) = Self::parse_common(text, FIRST_LINE)?;
+        let first_line = if text.starts_with(FIRST_LINE_V3) { FIRST_LINE_V3 } else { FIRST_LINE };
+        let (mut memory, mut reader) = Self::parse_common(text, first_line)?;
         let era = |line: &str| {
             let (incarnation, number) = line.split_once(' ')?;
             Some(Era(incarnation.parse().ok()?, number.parse().ok()?))
@@ -517,6 +522,7 @@ impl MemberMemory {
         memory.granted = reader.value_with("granted", era).ok()?;
         memory.gate_findings = reader.value("gate-findings").ok()?;
         memory.known = KnownData::read(&mut reader).ok()?;
+        memory.known.read_lost(&mut reader).ok()?;
         reader.finish().ok().map(|()| memory)
     }
 
@@ -590,6 +596,15 @@ mod tests {
             std::fs::write(MemberMemory::path(folder.path()), &frozen[..cut]).unwrap();
             assert!(MemberMemory::load(folder.path()).is_err(), "{cut}");
         }
+    }
+
+    #[test]
+    fn the_frozen_state_with_vanished_data_is_written_back_unchanged() {
+        let frozen = include_str!("../../tests/fixtures/reading-state-v3");
+        let (memory, folder) = (MemberMemory::parse(frozen).unwrap(), tempfile::tempdir().unwrap());
+        assert_eq!(memory.known.vanished().map(|it| it.0), Some(40));
+        memory.save(folder.path()).unwrap();
+        assert_eq!(std::fs::read_to_string(MemberMemory::path(folder.path())).unwrap(), frozen);
     }
 
     #[test]

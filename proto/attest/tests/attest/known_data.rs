@@ -149,3 +149,13 @@ fn the_frozen_note_counts_only_under_its_agents_signature() {
         assert_eq!((all.class(member), position, all.complete_until()), expected);
     }
 }
+
+#[test]
+fn vanished_data_travels_in_the_lines_that_released_programs_pass_on() {
+    let frozen = include_str!("../frozen/reading-2-lost.txt");
+    let mut note = DataNote::parse(frozen).unwrap();
+    assert_eq!(note.known.vanished().map(|it| it.0), Some(40));
+    assert_eq!(note.text(), frozen);
+    note.known.lost = None;
+    assert_eq!(note.text(), FROZEN);
+}

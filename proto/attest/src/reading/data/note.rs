@@ -12,11 +12,13 @@ use crate::signed::Signed;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless};
 
 const NONE: &str = "-";
+const LATER: &str = "later";
 const LATER_MAX: usize = 128;
 const MARK: [&str; 4] = ["mark", "mark-history", "mark-fork", "mark-log"];
 const OTHERS: [&str; 4] = ["others", "others-history", "others-fork", "others-log"];
 const FLOOR: [&str; 4] = ["floor", "floor-history", "floor-fork", "floor-log"];
-const LOST: [&str; 4] = ["lost", "lost-history", "lost-fork", "lost-log"];
+/// A note sorts its `later` lines, so these keys must ascend.
+const LOST: [&str; 4] = ["lost", "lost-data", "lost-fork", "lost-log"];
 
 /// `quorate-reading/v2`: an agent's memory of its member's data, and its health. Never a leaf, and never replicated.
 ///
@@ -85,7 +87,7 @@ fn parse_finding(line: &str) -> Option<Finding> {
 }
 
 impl KnownData {
-    /// Writes its lines, which the note and the agent's file share.
+    /// Writes the lines that the note and the agent's file share, without the vanished data.
     pub fn write(&self, writer: &mut TextWriter) {
         let finding = self.finding.map(|Finding { class, since, is_cleared, strayed }| {
             format!("{class} {since} {is_cleared} {}", or_word(strayed.as_ref(), NONE))
@@ -94,7 +96,6 @@ impl KnownData {
         write_mark(writer, MARK, self.mark.as_ref());
         write_mark(writer, OTHERS, self.others.as_ref());
         write_mark(writer, FLOOR, self.floor.as_ref());
-        write_mark(writer, LOST, self.lost.as_ref());
         writer
             .lines("finding", finding)
             .line("agreed", self.is_agreed)
@@ -108,11 +109,22 @@ impl KnownData {
             mark: read_mark(reader, MARK)?,
             others: read_mark(reader, OTHERS)?,
             floor: read_mark(reader, FLOOR)?,
-            lost: read_mark(reader, LOST)?,
+            lost: None,
             finding: reader.optional_with("finding", parse_finding)?,
             is_agreed: reader.value("agreed")?,
             is_decided: reader.value("decided")?,
         })
+    }
+
+    /// Writes the lines of the vanished data, if there is any.
+    pub fn write_lost(&self, writer: &mut TextWriter) {
+        write_mark(writer, LOST, self.lost.as_ref());
+    }
+
+    /// Reads those lines.
+    pub fn read_lost(&mut self, reader: &mut TextReader<'_>) -> Result<(), TextError> {
+        self.lost = read_mark(reader, LOST)?;
+        Ok(())
     }
 }
 
@@ -130,19 +142,30 @@ impl Statement for DataNote {
         if let Some(health) = &self.health {
             health.write(writer);
         }
-        writer.lines("later", &self.later);
+        // Released programs refuse a note with any other new line.
+        let mut lost = TextWriter::start(LATER);
+        self.known.write_lost(&mut lost);
+        let lost = lost.finish();
+        writer.lines(LATER, lost.lines().skip(1).chain(self.later.iter().map(String::as_str)));
     }
 
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
-        Ok(Self {
+        let mut note = Self {
             origin: reader.value("origin")?,
             cluster: reader.value("cluster")?,
             agent: reader.value("agent")?,
             observed: reader.value("observed")?,
             known: KnownData::read(reader)?,
             health: Health::read(reader)?,
-            later: reader.values("later", Repeat::up_to(LATER_MAX))?,
-        })
+            later: reader.values(LATER, Repeat::up_to(LATER_MAX))?,
+        };
+        let is_lost = |line: &str| line.split_once(' ').is_some_and(|it| LOST.contains(&it.0));
+        let lost = note.later.iter().filter(|line| is_lost(line));
+        let lost = lost.fold(format!("{LATER}\n"), |text, line| text + line + "\n");
+        note.later.retain(|line| !is_lost(line));
+        let mut lines = TextReader::start(&lost, LATER)?;
+        note.known.read_lost(&mut lines)?;
+        lines.finish().map(|()| note)
     }
 }
 
