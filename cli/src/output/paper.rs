@@ -149,10 +149,25 @@ pub(super) fn failure(paper: &mut Paper, failure: &Failure) {
         facts.push(("remedy", remedy.to_owned()));
     }
     if let Some(help) = &failure.help {
-        facts.push(("help", help.clone()));
+        // Further lines have no name, so that they cannot pass for other facts.
+        let names = std::iter::once("help").chain(std::iter::repeat(""));
+        facts.extend(names.zip(help.split('\n').map(str::to_owned)));
     }
     let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
     for (name, value) in facts {
         paper.line(format_args!("  {name:width$}  {value}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Failure, Paper, TimeFormat, failure};
+
+    #[test]
+    fn further_lines_of_a_help_are_indented() {
+        let mut paper = Paper::new(false, TimeFormat::Iso8601);
+        failure(&mut paper, &Failure::usage("no").help("first\nsecond"));
+        let text = paper.into_text();
+        assert!(text.ends_with("\n  help    first\n          second\n"), "{text}");
     }
 }
