@@ -184,6 +184,9 @@ impl Sources<'_> {
         let adds =
             ledger.slot(cluster).filter(|it| matches!(it.kind, Kind::Readmit | Kind::AddMember));
         let joining = adds.and_then(|slot| charter.member_named(cluster, &slot.target));
+        let is_in_time = ledger.stuck_at(cluster).is_some_and(|stuck| now < stuck);
+        let ends = ledger.slot(cluster).filter(|it| is_in_time && it.kind == Kind::UnisolateMember);
+        let returning = ends.and_then(|slot| charter.member_named(cluster, &slot.target));
         let outages = ledger.outages().of(cluster, now);
         let out: Vec<MemberId> =
             outages.filter_map(|(target, ..)| charter.member_named(cluster, target)).collect();
@@ -199,6 +202,7 @@ impl Sources<'_> {
             let target = format!("member:{name}");
             one.is_cut_off =
                 out.contains(name) || restrictions.iter().any(|it| it.isolates(&target));
+            one.is_returning = returning.as_ref() == Some(name);
             let says = |key: &str, value: &str| {
                 let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
                 facts.any(|fact| fact.key.as_str() == key && fact.value.as_str() == value)

@@ -33,6 +33,8 @@ pub struct MemberReport {
     pub seat: Seat,
     /// Whether it may be banned or isolated, and so sees no progress whatever the others do.
     pub is_cut_off: bool,
+    /// Whether the decision that ends its isolation is being executed, and is not stuck.
+    pub is_returning: bool,
     /// Whether its own agent expects a view change on it to end a stall.
     pub is_candidate: bool,
     /// Whether it belongs to the cluster's first members and has never run, so that it needs no rejoin.
@@ -98,6 +100,7 @@ impl MemberReport {
             name,
             seat: Seat::Voter,
             is_cut_off: false,
+            is_returning: false,
             is_candidate: false,
             is_unstarted: false,
             start_command: None,

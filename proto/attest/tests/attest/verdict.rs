@@ -286,6 +286,28 @@ fn a_replaced_primary_that_answers_splits_the_cluster_even_without_its_agent() {
 }
 
 #[test]
+fn a_returning_member_that_its_agent_cannot_read_yet_is_no_second_writer() {
+    for (members, is_returning, is_split) in [
+        ("wu w+ s+", true, false),
+        ("wu w+ s+", false, true),
+        ("wa w+ s+", true, true),
+        ("w+ w+ s+", true, true),
+    ] {
+        let mut report = cluster(members, 60);
+        let one = &mut report.members[0];
+        (one.is_cut_off, one.is_returning, one.answers) = (true, is_returning, Some(true));
+        assert_eq!(report.verdict().cause == Some(Cause::TwoWriters), is_split, "{members}");
+    }
+}
+
+#[test]
+fn a_cluster_does_not_run_with_no_member() {
+    let mut report = cluster("wa ss ss", 60);
+    report.members[0].is_cut_off = true;
+    assert_eq!(outline(&report), "unknown unconfirmed");
+}
+
+#[test]
 fn a_dead_member_that_serves_splits_the_cluster_once_the_survivor_runs() {
     for (members, is_split) in [("w+ f+ fx", true), ("w+ fa fx", true), ("w+ fi fs", false)] {
         let mut report = declaring(members, 60);

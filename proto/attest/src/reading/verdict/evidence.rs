@@ -142,8 +142,10 @@ impl ClusterReport {
         let is_unrecovered = self.awaits_survivor && !self.voters().any(|one| one.has_advanced);
         let is_read =
             |one: &&MemberReport| !matches!(self.doubt(one), Some(SILENT | UNREAD | UNSURE));
-        let is_shown = !is_unrecovered && (self.serves() || votes(able().filter(is_read)) >= least);
         let has_missing = self.missing().next().is_some();
+        let is_only_cut_off = has_missing && able().all(|one| one.is_cut_off);
+        let has_enough = votes(able().filter(is_read)) >= least && !is_only_cut_off;
+        let is_shown = !is_unrecovered && (self.serves() || has_enough);
         let statement = if is_unrecovered {
             "its declaration has not taken effect, and no write has been seen since".to_owned()
         } else if !is_shown {
@@ -157,6 +159,8 @@ impl ClusterReport {
                 "no stall is reported, but only {readable} of the {needed} needed members are known \
                  to work"
             )
+        } else if has_missing && count == 0 {
+            "no outage is known, but no member is known to work".to_owned()
         } else if has_missing {
             format!("it runs with {count} of {total} members")
         } else if let Some(halt) = &self.halt {

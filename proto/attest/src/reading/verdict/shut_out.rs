@@ -71,7 +71,11 @@ impl ClusterReport {
             return note.reading.serving == Some(true);
         }
         let is_stopped = member.live_note(self.now).is_some_and(ReadingNote::is_stopped);
-        member.answers == Some(true) && !is_stopped
+        // Its own agent starts it as a follower, and can read it only some seconds after it answers.
+        let is_starting = member.is_returning
+            && member.has_agent == Some(true)
+            && !member.has_cause(&[cause::LOGIN_REFUSED]);
+        member.answers == Some(true) && !is_stopped && !is_starting
     }
 
     /// Returns whether `member` has run since it was shut out, and may hold data that the cluster lacks. The
