@@ -48,6 +48,7 @@ pub enum Reason {
     NeedsVotes { act: String, count: u32 },
     InVetoWindow { act: String },
     Waiting { act: String },
+    InCooldown { act: String, ack: String },
     PreflightFails,
     NeedsOtherText,
 

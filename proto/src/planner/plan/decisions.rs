@@ -2,6 +2,7 @@
 
 use quorate_attest::declaration::CONTENTS;
 
+use crate::error_code::ErrorCode;
 use crate::pb::v1::{Decision, Proposal, ProposalState, ValidatorRole};
 use crate::planner::member::Member;
 use crate::planner::reason::Reason;
@@ -18,7 +19,8 @@ pub(super) fn inspect(proposal: &Proposal, member: Option<&Member>) -> Operation
     Operation::Inspect { proposal: proposal.id.clone(), about: member.map(|it| it.id.clone()) }
 }
 
-/// Lists the operators' missing votes, then the step that shows what else is awaited.
+/// Lists the operators' missing votes, then the step that shows what else is awaited. No vote ends a
+/// cooldown, so that comes first.
 pub(super) fn votes(proposal: &Proposal, member: Option<&Member>) -> Vec<PlannedStep> {
     let act = format!("{} {}", proposal.kind, proposal.target);
     let tally = proposal.tally.clone().unwrap_or_default();
@@ -42,7 +44,11 @@ pub(super) fn votes(proposal: &Proposal, member: Option<&Member>) -> Vec<Planned
         let vote = Operation::Vote { proposal: proposal.id.clone(), operator: voter.name, about };
         steps.push(vote.because(reason.clone()));
     }
-    if is_approved || steps.is_empty() {
+    let cooldown = proposal.waiting_for.iter().find(|it| it.reason == ErrorCode::Cooldown.reason());
+    if let Some(cooldown) = cooldown.filter(|it| is_approved && !it.command.is_empty()) {
+        let reason = Reason::InCooldown { act, ack: cooldown.command.clone() };
+        steps.insert(0, inspect(proposal, member).because(reason));
+    } else if is_approved || steps.is_empty() {
         steps.push(inspect(proposal, member).because(Reason::Waiting { act }));
     }
     steps

@@ -12,6 +12,8 @@ use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 
 const KEEP: &str = "Keep every data directory as it is.";
 const RELEASE: &str = "run `quorate agent release --wait` on its host, then:";
+const END_ISOLATION: &str = "end its isolation. An end that would discard acknowledged writes is \
+                             refused, and prints the `--accept-loss` that it needs";
 const ELECTION: &str =
     "An election ends by itself, so wait a minute before you intervene. Look again:";
 
@@ -267,6 +269,10 @@ impl Renderer {
                 "{act} is approved. Its veto window ends early if these operators approve too:"
             ),
             Reason::Waiting { act } => format!("See what {act} is waiting for:"),
+            Reason::InCooldown { act, ack } => format!(
+                "A cooldown holds back {act}, whatever its votes. End it with `{ack}`, or see how \
+                 long it lasts:"
+            ),
             Reason::PreflightFails => String::from(
                 "The declaration's preflight fails. It passes by itself once you have removed the \
                  cause, which this shows:",
@@ -532,10 +538,10 @@ impl Renderer {
                  themselves:"
             ),
             Reason::NeedsCopy { primary, is_isolated, is_held } => format!(
-                "If the data of {name} is lost or damaged, move it aside and copy that of \
-                 {primary}, by your own means or on the host of {name} with this script. Then {}:",
+                "If the data of {name} is lost or damaged, move it aside, copy that of {primary}, \
+                 and then {}. Copy by your own means, or on the host of {name} with this script:",
                 match (is_isolated, is_held) {
-                    (true, _) => "end its isolation",
+                    (true, _) => END_ISOLATION,
                     (false, true) => "release and start it",
                     (false, false) => "start it",
                 }

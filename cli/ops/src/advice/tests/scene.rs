@@ -8,7 +8,7 @@
 //! | `recovery WORDS` | the agents' fact of that name: `first`, `cold`, `declare`, `has-run` |
 //! | `watching MEMBERS` | the members whose hosts are not armed |
 //! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none |
-//! | `proposal ID KIND TARGET [start] [signed] [approved] [held-up] [refused] [unreported] [running] [survivor=MEMBER] [fenced=MEMBER] [lacks=OPERATOR]...` | oldest first |
+//! | `proposal ID KIND TARGET [start] [signed] [approved] [held-up] [cooldown] [refused] [unreported] [running] [survivor=MEMBER] [fenced=MEMBER] [lacks=OPERATOR]...` | oldest first |
 //! | `slot KIND TARGET [stuck] [rebooted] [awaits=MEMBER]` | the decision in the slot |
 //! | `declared STATE [by=MEMBER] [rollback]` | a declaration as the coordinators list it, oldest first |
 //! | `log start`, `log declaration`, `log new-host MEMBER` | effective changes of the verified log, which has four members. The start is the one that is planned at that point |
@@ -231,6 +231,11 @@ fn propose(answers: &mut Answers, mut proposal: Proposal, words: &[&str]) {
                 let rule = "preflight".to_owned();
                 proposal.waiting_for.push(Refusal { rule, ..Refusal::default() });
             }
+            "cooldown" => proposal.waiting_for.push(Refusal {
+                reason: "COOLDOWN".to_owned(),
+                command: "quorate decision ack demo/1 --comment WHY".to_owned(),
+                ..Refusal::default()
+            }),
             "refused" => {
                 let metadata = [("state".to_owned(), "failed".to_owned())].into();
                 proposal.waiting_for.push(Refusal {
