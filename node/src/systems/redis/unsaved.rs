@@ -20,6 +20,7 @@ const SAVE_POINTS: &str = "save";
 const ON_SIGTERM: &str = "shutdown-on-sigterm";
 const UNFOUND: &str = "its agent cannot find its last save, which its replicas would copy";
 const NAME_IT: &str = "set [gate] directory to Redis's `dir`, and restart the agent";
+const ANY_START: &str = "after any start, even by hand, its replicas would copy";
 
 impl Reader {
     /// Returns nothing if the member keeps all that it holds.
@@ -66,6 +67,9 @@ impl Reader {
             }
             Some(_) => "let it save when it stops, with `CONFIG SET save '3600 1'`".to_owned(),
             None if is_unfound => format!("{NAME_IT}; or {}", promotion(&others)),
+            None if !is_running && kept.position == Some(0) => {
+                format!("mount its volume; or {}", promotion(&others))
+            }
             None => promotion(&others),
         };
         let held = info.map(|it| {
@@ -106,8 +110,12 @@ fn by_save(path: Option<PathBuf>, state: &Path, has_replicas: bool) -> Option<(R
     if kept.position.is_none() && !has_replicas && is_final() == Some(true) {
         return None;
     }
-    let cause = "its replicas would copy its last save, which lacks writes that they hold";
-    Some((kept, cause.to_owned()))
+    let files = if kept.position == Some(0) {
+        "its data directory, which holds no keys"
+    } else {
+        "its last save, which lacks writes that they hold"
+    };
+    Some((kept, format!("{ANY_START} {files}")))
 }
 
 /// Does the same for its append-only files, which hold no offset.
@@ -116,7 +124,7 @@ fn by_log(
     state: &Path,
     footprint: &Footprint,
 ) -> Option<(Reading, String)> {
-    let cause = |rest: &str| format!("its replicas would copy its append-only file, {rest}");
+    let cause = |rest: &str| format!("{ANY_START} its append-only file, {rest}");
     let log = directory.map(|it| settings.log_in(it));
     let is_gone = directory.is_some_and(|it| settings.has_log_in(it) == Some(false));
     if is_gone || log.as_ref().is_some_and(|it| footprint.is_older(it)) {
@@ -156,7 +164,7 @@ fn promotion(others: &BTreeMap<MemberId, Reading>) -> String {
     let replicas = others.iter().filter(|(_, it)| it.role == Some(Role::Follower));
     match replicas.min_by_key(|(_, it)| std::cmp::Reverse(it.position)) {
         Some((best, _)) => format!(
-            "promote {best}: give only the other members `replicaof` {best} in their configuration, \
+            "promote {best}: delete `replicaof` in its configuration and set it in all others, \
              then run REPLICAOF NO ONE on {best} and REPLICAOF on the other replicas"
         ),
         None => "bring back the member or its replicas, and promote the best replica".to_owned(),
@@ -172,6 +180,14 @@ mod tests {
     fn a_save_that_cannot_be_found_has_no_position() {
         let (kept, cause) = by_save(None, Path::new("lost"), true).unwrap();
         assert_eq!((kept.position, cause.as_str()), (None, UNFOUND));
+    }
+
+    #[test]
+    fn an_emptied_directory_is_not_called_a_save() {
+        let root = tempfile::tempdir().unwrap();
+        let (kept, cause) = by_save(Some(root.path().join("dump.rdb")), root.path(), true).unwrap();
+        assert_eq!(kept.position, Some(0));
+        assert!(cause.contains("by hand") && cause.ends_with("holds no keys"), "{cause}");
     }
 
     #[test]

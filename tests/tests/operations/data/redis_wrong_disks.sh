@@ -30,7 +30,7 @@ eventually redis_at 1 -e set key cached
 everywhere cached
 redis_at 2 -e --rdb foreign
 kill_member 1
-refused 'replicas would copy its last save' start_member 1
+refused 'replicas would copy' start_member 1
 says cached redis_at 2 get key
 eventually propose restart member:n1 --param planned=yes --accept-loss any
 says effective decide
