@@ -14,11 +14,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::reading::data::Replication;
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::info::Info;
 use super::run::{Recorder, Run};
@@ -42,6 +43,13 @@ const SURVEY_WITHIN: Duration = Duration::from_secs(1);
 
 /// The most seconds from the renaming of a new snapshot until Redis notes its save.
 const SAVE_NOTED_WITHIN: u64 = 2;
+
+/// Returns the trouble of a primary whose configuration names another one.
+fn starts_as_replica() -> Option<Trouble> {
+    let detail = "its configuration would start it as a replica, and leave no primary";
+    let cure = "delete `replicaof` in its configuration, or promote the member that it names";
+    Trouble::new("starts-as-replica", detail, cure)
+}
 
 /// Returns the reader, if the agent's probe or its member's command is Redis's.
 pub(super) fn build(
@@ -110,6 +118,8 @@ struct Seen {
     /// The addresses at which peers have answered.
     answered: BTreeSet<String>,
     surveyed: Option<Instant>,
+    /// The time of the last look at a primary's configuration, and whether that has `replicaof`.
+    configured: Option<(Instant, bool)>,
     /// A history that the own member has followed, with its forks or the time of the last request for them.
     followed: Option<(Word, Result<Vec<Fork>, Instant>)>,
     /// The last reading of a primary without unsaved data, the time of its save, and its gap.
@@ -175,6 +185,18 @@ impl Reader {
         launch.arguments_of(super::PROGRAM).ok_or(DiskError::Unsupported(None))?;
         let read = blocking::run(move || Ok((Settings::read(&launch)?, launch))).await;
         read.map_err(|why| why.to_string())?
+    }
+
+    /// Returns whether it would start as a replica, by a look that is at most [`SURVEY_EVERY`] old.
+    async fn is_configured_as_replica(&self, within: Duration) -> bool {
+        let known = self.seen.lock().await.configured;
+        if let Some((_, is_replica)) = known.filter(|it| it.0.elapsed() < SURVEY_EVERY) {
+            return is_replica;
+        }
+        let read = timeout(within, Box::pin(self.settings())).await;
+        let is_replica = read.ok().and_then(Result::ok).is_some_and(|it| it.0.is_replica());
+        self.seen.lock().await.configured = Some((Instant::now(), is_replica));
+        is_replica
     }
 
     async fn role_by(&self, settings: &Settings) -> Option<Role> {
@@ -350,7 +372,24 @@ impl MemberReader for Reader {
             reading.forks =
                 self.forks_of(history, deadline.saturating_sub(began.elapsed()) / 2).await;
         }
+        if role == Some(Role::Writer) && info.has_replicas() && reading.trouble.is_none() {
+            let within = deadline.saturating_sub(began.elapsed()) / 2;
+            if self.is_configured_as_replica(within).await {
+                reading.trouble = starts_as_replica().map(Box::new);
+            }
+        }
         Ok(reading)
+    }
+
+    /// Finds a former primary that could only follow one of its own replicas.
+    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+        let was_primary = self.seen.lock().await.is_replica == Some(false);
+        if !was_primary || !Box::pin(self.settings()).await.is_ok_and(|it| it.0.is_replica()) {
+            return None;
+        }
+        let answers = self.ask_peers(deadline / 2).await;
+        let replicas = answers.iter().filter(|it| it.2.is_replica()).count();
+        starts_as_replica().filter(|_| replicas > 0 && replicas == self.peers.others().len())
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {

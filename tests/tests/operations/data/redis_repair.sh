@@ -37,6 +37,7 @@ holds_keys 2 100
 holds_keys 3 100
 
 # One way forward: n2 is promoted. n1 may not become a second primary, whatever loss is accepted.
+sed -i '/^replicaof/d' n2.conf
 redis_at 2 replicaof no one
 redis_at 3 replicaof 127.0.0.1 "$(port 2)"
 redis_at 2 mset height 101 key101 value
@@ -49,7 +50,6 @@ says effective decide
 all_hold 101
 
 # The other way: the loss is accepted.
-sed -i '/^replicaof/d' n2.conf
 kill_member 2
 FILE=$(echo redis2/appendonlydir/*.incr.aof)
 truncate -s -4 "$FILE"

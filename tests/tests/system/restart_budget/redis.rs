@@ -128,6 +128,9 @@ fn a_crashed_primary_is_not_started_behind_its_replicas_and_a_promotion_keeps_ev
     let (has_started, said) = on_primary(&guarded, &["start-member"]);
     assert!(has_started, "{said}");
     await_keys(&guarded, &[0, 1, 2], 200);
+    wait_until("status names the `replicaof` that n2 has kept", WITHIN, || {
+        guarded.deployment.json(&["status"]).to_string().contains("starts-as-replica")
+    });
 }
 
 #[test]
