@@ -302,12 +302,12 @@ impl Renderer {
             ),
 
             Reason::RunsOnWrongData(class) => format!(
-                "{name} runs on {class} data, which may replace a better copy. {KEEP} Stop it on \
-                 its host:"
+                "{name} runs on {class} data, which may replace a better copy. {KEEP} If it was \
+                 started by hand, end that process yourself first. Stop it on its host:"
             ),
             Reason::WrongDisk { class, starts, is_held } => format!(
-                "The disk of {name} is {}. If its own volume is intact, nothing is lost: mount \
-                 it{}{}:",
+                "The disk of {name} is {}. If its own volume is intact, it loses none of its \
+                 earlier data: mount it{}{}:",
                 class.as_str().replace('-', " "),
                 match (starts, is_held) {
                     (false, _) => " on its host",

@@ -31,7 +31,7 @@ boot_without_volumes
 DECLARE=(quorate declare-dead kv --no-wait --confirm=kv)
 for who in ana ben chen; do DECLARE+=(--key "prod/operators/$who/key.pem"); done
 exits 7 "${DECLARE[@]}"
-has 'nothing is lost: mount it.*quorate agent hold'
+has 'none of its earlier data: mount it.*quorate agent hold'
 for n in 2 3; do quorate agent hold --config "$(config "$n")" --reason 'quorum lost' --wait; done
 eventually holds '.recovery[0].next[-1].operation == "declare"' status
 says 'Cluster kv serves' "${DECLARE[@]}"
