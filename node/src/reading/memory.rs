@@ -197,8 +197,13 @@ impl MemberMemory {
         let may_be_empty = self.may_fall && start.is_none_or(|it| it.kind != StartKind::Cold);
         let held = self.note.as_ref().and_then(|last| last.reading.position);
         let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
+        // A rejoin may start long after its decision, and must still weigh the data that was moved aside.
+        let problem = self.note.as_ref().and_then(|last| last.reading.known_problem());
+        let is_weighed = executes
+            && slot.is_some_and(|it| it.kind == Kind::Readmit)
+            && problem == Some(ReadingProblem::DataGone);
         // Released programs know no marks, so the note keeps the position that the disk has lost.
-        let attempt = if is_empty && held > Some(0) && !may_be_empty {
+        let attempt = if is_empty && held > Some(0) && (is_weighed || !may_be_empty) {
             let why = Some(ReadingProblem::DataGone.to_string());
             Attempt::Failed { why, is_stopped: true }
         } else {
@@ -751,6 +756,22 @@ mod tests {
         let reached = record(&mut memory, &mut world, at(188));
         assert_eq!((reached.decided, reached.joined, memory.data_decision()), (1, 0, 0));
         assert_eq!(reached.highest, fallen.highest);
+    }
+
+    #[test]
+    fn a_rejoin_that_waits_keeps_the_position_of_the_data_that_is_gone() {
+        let (mut memory, mut world) = (MemberMemory::default(), World::new());
+        let empty = || Attempt::Disk(Reading::at(Some(0)));
+        record(&mut memory, &mut world, at(51));
+        record(&mut memory, &mut world, empty());
+        world.declare_dead("n2");
+        world.finish("n2", Effect::Effective);
+        let params = ["directory /var/lib/n1", "host h1", "member n1"];
+        let proposal = world.proposal(Kind::Readmit, "member:n1", &["n1"], &params);
+        world.decide(&proposal, None);
+        assert_eq!(record(&mut memory, &mut world, empty()).reading.position, Some(51));
+        world.finish("n1", Effect::Effective);
+        assert_eq!(record(&mut memory, &mut world, empty()).reading.position, Some(0));
     }
 
     /// Takes a decision number, and changes no data.
