@@ -518,7 +518,8 @@ fn files_are_read_only_through_the_bounded_helper() {
         sources(&root.join(folder), &mut found);
     }
     // These modules are compiled for tests only.
-    let of_tests = ["src/app/limits.rs", "cli/src/command/help/reference.rs", "tests.rs"];
+    let of_tests =
+        ["src/app/limits.rs", "cli/src/command/help/reference.rs", "shipped_tests.rs", "tests.rs"];
     let unbounded =
         ["fs::read(", "fs::read_to_string(", "pem_file", "File::from(path", "File::with_name"];
     for path in found.iter().filter(|path| !of_tests.iter().any(|name| path.ends_with(name))) {

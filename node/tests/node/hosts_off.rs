@@ -4,15 +4,17 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_attest::agent_statement::Answer;
+use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 use quorate_node::config::Config;
-use quorate_node::execute::Settled;
+use quorate_node::execute::{Settled, judge_still_off};
 use quorate_node::gate::Refusal;
 use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::{Anchor, Trust};
@@ -111,6 +113,17 @@ impl Survivor {
         self.stage.executor.clock = Clock::new(move || now);
     }
 
+    /// Lets the device say off. Until it has answered, this agent counts as restarted during the wait,
+    /// because only the log's clock is advanced here.
+    async fn hear_off(&self) {
+        fs::write(self.folder.path().join("device.power"), OFF.to_string()).expect("a file");
+        let (cluster, now) = ("demo".parse().expect("a cluster"), self.world.now);
+        let trusted = Trusted::by_history(&self.world.history, &cluster);
+        let verified = verify_certificate(&self.certificate, &trusted, now).expect("a certificate");
+        let (adapters, limit) = (&self.stage.executor.adapters, Duration::from_secs(60));
+        judge_still_off(adapters, &verified.decision, now, limit).await.expect("off");
+    }
+
     async fn carry_out(&self, power: u8) -> Settled {
         fs::write(self.folder.path().join("device.power"), power.to_string()).expect("a file");
         self.stage.executor.carry_out(&self.certificate).await.expect("no halt")
@@ -174,10 +187,18 @@ async fn a_recent_amendment_keeps_only_the_rest_of_the_wait() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_device_that_fails_leads_to_a_start_after_the_wait() {
     let mut survivor = Survivor::declared(WAIT, &power_proof(), STAYS_OFF);
+    survivor.hear_off().await;
     survivor.pass(Span::from_secs(1));
     survivor.waits(FAILS, "the wait is not skipped").await;
     survivor.pass(WAIT);
     assert_eq!(survivor.starts(FAILS).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_that_has_restarted_during_the_wait_declines_if_the_device_fails() {
+    let mut survivor = Survivor::declared(WAIT, &power_proof(), STAYS_OFF);
+    survivor.pass(WAIT);
+    survivor.declines(FAILS).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

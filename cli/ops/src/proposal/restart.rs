@@ -117,9 +117,8 @@ mod tests {
         let mut charter = signed.statement;
         charter.set_version(Version::V5);
         let (agent, reason) = (&charter.agent[0], "a test".parse().unwrap());
-        let usual = 600 + charter.decision_wait(&agent.cluster).get() / 1_000;
         for (loss, given, seconds) in
-            [("0", None, 60), ("7", None, usual), ("any", None, usual), ("7", Some(20), 20)]
+            [("0", None, 60), ("7", None, 600), ("any", None, 600), ("7", Some(20), 20)]
         {
             let given = given.map(Duration::from_secs);
             let mut asked = draft(&agent.cluster, &agent.member, &reason, given).unwrap();
