@@ -273,7 +273,9 @@ async fn start(
     notify: &quorate_coordinator::notify::Settings,
 ) -> Result<Running, StartError> {
     supervision::step("opening the store");
-    let opened = Coordinator::open(config.clone(), notify.clone()).await?;
+    let opened =
+        Coordinator::open(config.clone(), notify.clone(), quorate_ops::advice::read::system)
+            .await?;
     let waiting = || async { "waiting for the other coordinators".to_owned() };
     tokio::select! {
         joined = opened.join() => joined,

@@ -11,7 +11,7 @@ mod view;
 use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, ClusterVerdict, GetStatusResponse};
 use quorate_proto::planner::plan;
 
-pub use self::restriction::{Restriction, in_context, restrictions};
+pub use self::restriction::{Restriction, restrictions};
 pub use self::ungated::ungated_hosts;
 pub use self::view::{Action, Condition, Recovery, Step, Survivor};
 use crate::failure::Failure;
@@ -30,8 +30,9 @@ pub async fn examine(
     context: Option<&str>,
 ) -> Result<(Option<Recovery>, Vec<Condition>, ClusterVerdict), Failure> {
     let state = Box::pin(read::shown_state(session, status, cluster, listed)).await?;
-    let render = |plan| Recovery::of(&state, &plan, &read::renderer(session, &state, context));
-    Ok((plan(&state).map(render), Condition::all(&state), state.verdict.clone()))
+    let renderer = read::renderer(session, &state, context);
+    let recovery = plan(&state).map(|plan| Recovery::of(&state, &plan, &renderer));
+    Ok((recovery, Condition::all(&state), state.advised(&renderer)))
 }
 
 #[cfg(test)]

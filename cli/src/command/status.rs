@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::advice::{Condition, Recovery, examine, in_context, restrictions, ungated_hosts};
+use quorate_ops::advice::{Condition, Recovery, examine, restrictions, ungated_hosts};
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
@@ -12,6 +12,7 @@ use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
     ClusterReading, GetStatusRequest, GetStatusResponse, ListClusterReadingsRequest, ServiceState,
 };
+use quorate_proto::planner::in_context;
 use tokio::task::JoinSet;
 
 use crate::env::Env;
@@ -320,10 +321,8 @@ async fn recovery(
     for cluster in &status.clusters {
         match examine(session, status, cluster, readings, context).await {
             Ok((advice, own, verdict)) => {
-                // The headline must not be greener than the members' table below it.
                 let read = readings.iter_mut().find(|it| it.cluster == cluster.name);
-                let shown = read.and_then(|it| it.verdict.as_mut());
-                if let Some(shown) = shown.filter(|it| it.state() == ServiceState::Serving) {
+                if let Some(shown) = read.and_then(|it| it.verdict.as_mut()) {
                     *shown = verdict;
                 }
                 all.extend(advice);

@@ -2,14 +2,13 @@
 
 use quorate_attest::charter::Version;
 use quorate_attest::reading::Cause;
-use quorate_attest::reading::FirstStep;
-use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor, in_context};
+use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor};
 use quorate_ops::upgrade;
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
     MemberStatus, ServiceState,
 };
-use quorate_proto::planner::Caution;
+use quorate_proto::planner::{Caution, FirstStep, in_context};
 use serde::Serialize;
 
 use super::settlement::{OpenSettlement, Unheard};
@@ -251,7 +250,7 @@ impl View for StatusPage {
         let context = self.context.as_deref();
         // An open settlement withholds the advice, and comes before any of it.
         let settle = self.settlement.as_ref().map(|_| quorate_ops::settle::COMMAND);
-        verdict::draw(paper, &self.readings, (&self.recovery, settle), context);
+        verdict::draw(paper, &self.readings, settle, context);
         if let Some(DueUpgrade { pending, why, command }) = &self.upgrade {
             let (tone, sign) = if *pending { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
             paper.toned(tone, format!("{sign} {why}. Each operator runs: {command}"));

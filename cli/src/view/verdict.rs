@@ -3,11 +3,11 @@
 use std::cmp::Reverse;
 
 use quorate_attest::reading::Cause::{ColdStart, NoWrites, PrimaryLost, QuorumLost, Stalled};
-use quorate_attest::reading::FirstStep;
-use quorate_ops::advice::{Action, Recovery, Step, in_context};
+use quorate_ops::advice::{Action, Recovery, Step};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterVerdict, GetStatusResponse, ServiceState,
 };
+use quorate_proto::planner::{FirstStep, Renderer, in_context};
 
 use super::{at, readings};
 use crate::output::{Paper, Tone};
@@ -25,42 +25,19 @@ fn one_line(step: &Step) -> String {
     format!("{} {}", step.why.replace('\n', " "), step.command)
 }
 
-/// Returns the step for silent hosts, with the command for the case that they are lost.
-fn reach_hosts(command: Option<String>) -> String {
-    let lost = command.map(|command| format!(" Only if they are lost: {command}"));
-    format!("Start the silent hosts, or repair the network.{}", lost.unwrap_or_default())
-}
-
-/// Draws the verdicts. Where one points to this page, the next step is `settle` if a settlement is open,
-/// and otherwise the first of the advice.
+/// Draws the verdicts. An open settlement comes before the plan, so `settle` then replaces that.
 pub(super) fn draw(
     paper: &mut Paper,
     readings: &[ClusterReading],
-    (recovery, settle): (&[Recovery], Option<&str>),
+    settle: Option<&str>,
     context: Option<&str>,
 ) {
-    draw_each(paper, readings, |cluster, verdict| {
-        let advice = recovery.iter().find(|it| it.cluster == cluster);
-        let first = advice.and_then(|advice| advice.next.first());
-        let command = in_context(&verdict.command, context);
-        let awaits_hosts = advice.is_some_and(|it| it.quorum_lost)
-            && first.is_some_and(|step| step.action == Action::RunAgent);
-        let is_cure = first.is_some_and(|step| matches!(step.operation, "cure" | "repair"));
-        if let Some(upgrade) = first.filter(|step| step.action == Action::Upgrade) {
-            return upgrade.command.clone();
-        } else if verdict.first_step() == Some(FirstStep::DeclareDead) && awaits_hosts {
-            return reach_hosts(Some(command));
-        } else if verdict.first_step() == Some(FirstStep::DeclareDead)
-            && verdict.state() == ServiceState::Degraded
-            && !is_cure
-        {
-            return format!("To bring the dead members back: {command}");
-        } else if verdict.first_step() != Some(FirstStep::Status) && !is_cure {
-            return command;
-        }
-        match first.filter(|_| settle.is_none()) {
-            Some(step) => one_line(step),
-            None => in_context(settle.unwrap_or(DOCTOR), context),
+    draw_each(paper, readings, |_, verdict| {
+        let is_in_plan = verdict.first_step() == Some(FirstStep::Status);
+        match settle.filter(|_| is_in_plan) {
+            Some(settle) => in_context(settle, context),
+            None if !verdict.next.is_empty() => verdict.next.clone(),
+            None => in_context(if is_in_plan { DOCTOR } else { &verdict.command }, context),
         }
     });
 }
@@ -121,7 +98,7 @@ fn draw_minority(
     let steps = recovery.iter().filter(|it| it.cluster == read.cluster).flat_map(|it| &it.next);
     let collect = steps.clone().find(|step| step.action == Action::Collect);
     let collect = collect.map(|step| format!("on a surviving host, {}", step.command));
-    let next = reach_hosts(after_loss(verdict, context).or(collect));
+    let next = Renderer::reach_hosts(after_loss(verdict, context).or(collect));
     let mut facts = vec![("  since", at(paper, verdict.since.as_ref())), ("  next", next)];
     let local = steps.filter(|step| !matches!(step.action, Action::Collect | Action::RunAgent));
     facts.extend(local.map(|step| ("  also", one_line(step))));
@@ -182,7 +159,7 @@ mod tests {
     fn page(readings: &[ClusterReading]) -> String {
         let printer = Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601);
         let mut paper = printer.paper();
-        draw(&mut paper, readings, (&[], None), Some("ben"));
+        draw(&mut paper, readings, None, Some("ben"));
         paper.into_text()
     }
 
@@ -198,6 +175,14 @@ mod tests {
             "✖ kv is not serving: it has lost quorum.\n  since  2026-01-01T00:00:00Z\n  next   \
              quorate declare-dead kv --context ben\n✔ db is serving: 3 of 3 members work.\n"
         );
+    }
+
+    #[test]
+    fn the_next_step_is_that_of_the_planner() {
+        let missing = ["member-missing", "n2 is stopped", "quorate status"];
+        let mut read = reading("kv", ServiceState::Degraded, missing);
+        read.verdict.as_mut().unwrap().next = "Start n2: quorate agent start-member".to_owned();
+        assert!(page(&[read]).ends_with("  next   Start n2: quorate agent start-member\n"));
     }
 
     #[test]

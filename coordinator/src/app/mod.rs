@@ -50,7 +50,7 @@ use crate::{
     runtime::{
         Readiness,
         config::Config,
-        environment::{Environment, Listener},
+        environment::{Environment, Listener, Systems},
     },
     signer::{self, SignerHandle, exchange},
     storage::{
@@ -84,12 +84,13 @@ impl Coordinator {
     }
 
     /// Does the part of [`Coordinator::start`] that needs no peer: opens the store and listens.
-    /// It also takes the sinks and Alertmanager's token.
+    /// It also takes the sinks and Alertmanager's token, and the planner's knowledge of the systems.
     pub fn open(
         config: Config,
         notify: notify::Settings,
+        systems: Systems,
     ) -> BoxFuture<'static, Result<Opened, StartError>> {
-        Self::open_on(config, Environment::machine(), notify)
+        Self::open_on(config, Environment { systems, ..Environment::machine() }, notify)
     }
 
     fn open_on(
@@ -253,6 +254,7 @@ impl ServerInputs<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             presence,
             verdicts,
+            systems: environment.systems,
             inspections: check::inspections(config.clone(), files.tls.clone()),
             activity: crate::tasks::activity::Activity::start(replica.handle.clone(), stop.clone()),
             notifier: Notifier::new(replica.handle.clone(), notify, &config.data_dir),
@@ -263,8 +265,10 @@ impl ServerInputs<'_> {
         };
         let watched = context.clone();
         let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
+        let planner = context.clone();
         let sources = notify::Sources {
             members,
+            advise: Box::new(move |judged, within| planner.advise(judged, within)),
             presence: context.presence.clone(),
             verdicts: context.verdicts.clone(),
             hosts: context.signer.hosts().clone(),

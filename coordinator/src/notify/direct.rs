@@ -5,15 +5,19 @@
 //! that from the loss of the other hosts, so it pages what it cannot reach, and resolves the page when
 //! it sees the cluster serve.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate_attest::shared::Shared;
+use futures::future::BoxFuture;
+use quorate_attest::{id::ClusterId, reading::ClusterHealth, shared::Shared};
 use quorate_core::{
     Machine,
     notify::{Event, Outbox, Queued},
 };
 use quorate_platform::blocking;
-use quorate_proto::boot_wait::{Wait, WaitStatus};
+use quorate_proto::{
+    boot_wait::{Wait, WaitStatus},
+    pb::v1::ClusterVerdict,
+};
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -31,6 +35,17 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// The same for a process that has never had a quorum: the other hosts may be booting too.
 const ALONE_AFTER_START: Duration = Duration::from_secs(10);
+/// The time for the plans of one look. After it, a page names `status`.
+const PLAN_WITHIN: Duration = Duration::from_secs(2);
+
+type ByCluster<T> = BTreeMap<ClusterId, T>;
+
+/// Adds the planner's first step to each verdict, within a time.
+pub(crate) type Advise = Box<
+    dyn Fn(ByCluster<ClusterHealth>, Duration) -> BoxFuture<'static, ByCluster<ClusterVerdict>>
+        + Send
+        + Sync,
+>;
 
 /// This coordinator's contact with a quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +68,7 @@ impl Contact {
 }
 
 /// Runs until the future is dropped.
-pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
+pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, advise: Advise, hosts: Wait) {
     let (mut streaks, mut saved) = (Streaks::default(), notifier.own.read());
     let mut alone_at = Instant::now() + ALONE_AFTER_START;
     let mut host_waits = HostWaits::default();
@@ -79,6 +94,9 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
             all.clear();
         }
         let mut services = streaks.see(&all, notifier.handle.clock().now());
+        for (cluster, advised) in advise(all, PLAN_WITHIN).await {
+            services.entry(cluster).and_modify(|service| service.facts.advise(advised));
+        }
         discard_old_starts(&mut services, &notifier.own.read());
         discard_old_starts(&mut services, &notifier.outboxes.read());
         host_waits.see(&mut services, &hosts.report(), Instant::now());

@@ -82,6 +82,7 @@ pub(crate) struct Sources {
     pub(crate) members: Members,
     pub(crate) presence: Presence,
     pub(crate) verdicts: Verdicts,
+    pub(crate) advise: direct::Advise,
     pub(crate) hosts: Wait,
 }
 
@@ -114,9 +115,9 @@ impl Notifier {
             }
         }
         if !self.settings.sinks.is_empty() {
-            let Sources { members, presence, verdicts, hosts } = sources;
+            let Sources { members, presence, verdicts, advise, hosts } = sources;
             until_stop(Box::pin(enqueue::run(self.clone(), members, presence, hosts.clone())));
-            until_stop(Box::pin(direct::run(self.clone(), verdicts, hosts)));
+            until_stop(Box::pin(direct::run(self.clone(), verdicts, advise, hosts)));
         }
     }
 

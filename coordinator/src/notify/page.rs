@@ -6,9 +6,10 @@ use quorate_attest::{
     id::{ClusterId, Origin},
     ladder::Severity,
     log_time::{LogTime, Span},
-    reading::{Cause, FirstStep, ServiceState},
+    reading::{Cause, ServiceState},
 };
 use quorate_core::notify::{Event, Outbox};
+use quorate_proto::planner::FirstStep;
 
 use super::{
     event::{self, OPERATOR_MACHINE, OUTAGE, RUN_ON, TEXT_BYTES_MAX, Topic, clip, detail, with},
@@ -98,15 +99,15 @@ impl Pager<'_> {
         let Some(last) = last.filter(|_| self.service.condition == Condition::Unclear) else {
             return self.service.facts.clone();
         };
-        let [verdict, state, cause, missing, member_causes] =
-            ["verdict", "state", "cause", "missing-members", MEMBER_CAUSES]
+        let [verdict, state, cause, missing, member_causes, next] =
+            ["verdict", "state", "cause", "missing-members", MEMBER_CAUSES, "next"]
                 .map(|key| detail(last, key).to_owned());
-        let (command, step) = (last.command.clone(), detail(last, "step").parse().ok());
-        Facts { verdict, state, cause, missing, member_causes, command, step }
+        let (command, step) = (last.command.clone(), FirstStep::parse(detail(last, "step")));
+        Facts { verdict, state, cause, missing, member_causes, command, step, next }
     }
 
     fn event(&self, kind: &str, last: Option<&Event>, news: &str, asks: bool) -> Event {
-        let Facts { verdict, state, cause, missing, member_causes, command, step } =
+        let Facts { verdict, state, cause, missing, member_causes, command, step, next } =
             self.facts(last);
         let since = last.map_or(self.service.since, |last| last.since);
         let began = since.to_cosign_time().utc();
@@ -132,7 +133,8 @@ impl Pager<'_> {
             ("verdict", verdict),
             ("state", state),
             ("cause", cause),
-            ("step", step.map(|step| step.to_string()).unwrap_or_default()),
+            ("step", step.map_or("", FirstStep::as_str).to_owned()),
+            ("next", next),
             ("missing-members", missing),
             (MEMBER_CAUSES, member_causes),
             (RUN_ON, OPERATOR_MACHINE.to_owned()),
@@ -197,6 +199,7 @@ pub(super) mod fixture {
                 member_causes: String::new(),
                 command,
                 step,
+                next: String::new(),
             };
             let (changed, since) = (at(since), at(since));
             Self {
@@ -222,7 +225,19 @@ pub(super) mod fixture {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::pb::v1::ClusterVerdict;
+
     use super::{fixture::Scene, *};
+
+    #[test]
+    fn the_page_has_the_first_step_of_the_planner() {
+        let advice = ["quorate status", "status", "Start n2: quorate agent start-member"];
+        let [command, step, next] = advice.map(str::to_owned);
+        let mut scene = Scene::new(Condition::Down, 0);
+        scene.service.facts.advise(ClusterVerdict { command, step, next, ..Default::default() });
+        let page = scene.pager(12).current(None).unwrap();
+        assert_eq!([page.command.as_str(), detail(&page, "step"), detail(&page, "next")], advice);
+    }
 
     #[test]
     fn the_page_says_what_is_down_since_when_and_what_to_run_where() {

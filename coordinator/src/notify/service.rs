@@ -8,13 +8,12 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     mutant,
     reading::{
-        Cause, ClusterHealth, ClusterReport, Concern, FirstStep, MemberReport, ServiceState,
-        Source,
+        Cause, ClusterHealth, ClusterReport, Concern, MemberReport, ServiceState, Source,
         health::cause::{GATE_CLOSED, PLANNED_HALT},
     },
     shell,
 };
-use quorate_proto::pb::v1::ClusterVerdict;
+use quorate_proto::{pb::v1::ClusterVerdict, planner::FirstStep};
 use tokio::time::Instant;
 
 use super::{
@@ -127,11 +126,13 @@ pub(super) struct Facts {
     pub(super) member_causes: String,
     pub(super) command: String,
     pub(super) step: Option<FirstStep>,
+    /// The planner's first step, as `status` prints it.
+    pub(super) next: String,
 }
 
 impl Facts {
     fn of(cluster: &ClusterId, verdict: &ClusterHealth) -> Self {
-        let headline = ClusterVerdict::of(verdict).headline(cluster.as_str());
+        let headline = ClusterVerdict::of(cluster, verdict).headline(cluster.as_str());
         let missing: Vec<&str> = verdict.missing.iter().map(MemberId::as_str).collect();
         Self {
             verdict: clip(&format!("{headline}: {}", verdict.summary), VERDICT_BYTES_MAX),
@@ -139,8 +140,17 @@ impl Facts {
             cause: verdict.cause.map(|cause| cause.to_string()).unwrap_or_default(),
             missing: missing.join(" "),
             member_causes: Vec::from_iter(verdict.member_causes.iter().map(Word::as_str)).join(" "),
-            command: verdict.command.clone().unwrap_or_else(|| shell::quorate("status").into()),
-            step: verdict.step,
+            command: shell::quorate("status").into(),
+            step: None,
+            next: String::new(),
+        }
+    }
+
+    /// Takes the first step from the `advised` verdict. A page names a command even if that has none.
+    pub(super) fn advise(&mut self, advised: ClusterVerdict) {
+        (self.step, self.next) = (advised.first_step(), advised.next);
+        if !advised.command.is_empty() {
+            self.command = advised.command;
         }
     }
 }

@@ -4,7 +4,10 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_proto::client::{Dial, Io, tcp};
+use quorate_proto::{
+    client::{Dial, Io, tcp},
+    planner::System,
+};
 use quorate_store::{Disk, WriterMode, disk::SimulatedDisk};
 use tokio::{
     net::{TcpListener, TcpSocket},
@@ -24,7 +27,13 @@ pub struct Environment {
     pub dial: Dial,
     /// Opens listeners.
     pub listen: Listen,
+    /// Describes the guarded systems to the planner.
+    pub systems: Systems,
 }
+
+/// Returns the ways of recovery of the system that an adapter guards. The program supplies it, because a
+/// coordinator knows no system.
+pub type Systems = fn(&str) -> System;
 
 /// The location of the store.
 #[derive(Debug, Clone)]
@@ -54,7 +63,7 @@ pub trait Listener: Send + Sync {
 }
 
 impl Environment {
-    /// Returns the host's real environment.
+    /// Returns the host's real environment, in which only the agents say how their systems recover.
     pub fn machine() -> Self {
         let listen = |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
             Box::pin(async move { Ok(Box::new(bind(address)?) as Box<dyn Listener>) })
@@ -64,6 +73,7 @@ impl Environment {
             storage: Storage::Directory,
             dial: tcp(),
             listen: Arc::new(listen),
+            systems: |_| System::default(),
         }
     }
 }

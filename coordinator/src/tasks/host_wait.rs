@@ -1,12 +1,9 @@
 //! The verdict on an outage while shared hosts wait for a missing one.
 //!
-//! A cluster's report shows only members that do not run, so its verdict may name a declaration.
+//! A cluster's report shows only members that do not run, so its plan may name a declaration.
 //! But their gates are waiting, and their data may be intact.
 
-use quorate_attest::{
-    reading::{Cause, ClusterHealth, FirstStep, ServiceState},
-    shell,
-};
+use quorate_attest::reading::{Cause, ClusterHealth, ServiceState};
 use quorate_proto::pb::v1::{HostReport, HostStatus};
 
 fn missing(report: &HostReport) -> impl Iterator<Item = &u64> {
@@ -45,8 +42,7 @@ pub(super) fn explain(
             "; to go on without a host that was not recovered alone, {} {signers} each give a permit",
             report.permits_needed
         );
-        verdict.step = Some(FirstStep::PermitHosts);
-        verdict.command = Some(shell::quorate("hosts permit").into());
+        verdict.awaits_permits = true;
     }
     verdict
 }
@@ -57,6 +53,7 @@ mod tests {
         log_time::LogTime,
         reading::{ClusterReport, MemberReport},
     };
+    use quorate_proto::pb::v1::ClusterVerdict;
 
     use super::*;
 
@@ -75,12 +72,15 @@ mod tests {
         (lost.state, lost.cause) = (ServiceState::NotServing, Some(Cause::QuorumLost));
 
         let majority = explain(lost.clone(), &waiting(&[1, 2]), "operators");
-        assert_eq!(majority.command.as_deref(), Some("quorate hosts permit"));
+        assert_eq!(
+            ClusterVerdict::of(&"kv".parse().unwrap(), &majority).command,
+            "quorate hosts permit"
+        );
         for words in ["host of coordinator 3,", "2 operators each"] {
             assert!(majority.summary.contains(words), "{}", majority.summary);
         }
         let minority = explain(lost.clone(), &waiting(&[1]), "operators");
-        assert_eq!(minority.command, lost.command);
+        assert!(!minority.awaits_permits);
         assert!(minority.summary.contains("hosts of coordinators 2, 3,"), "{}", minority.summary);
 
         assert_eq!(explain(lost.clone(), &HostReport::default(), "operators"), lost);

@@ -9,7 +9,7 @@ use quorate_attest::{
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
     number::LeafIndex,
-    reading::{CANDIDATE_FACT, ClusterHealth, ClusterReport, HaltReport, MemberReport, Seat},
+    reading::{ClusterHealth, ClusterReport, HaltReport, MemberReport, Seat},
     remediation::Kind,
     shell,
     signed::Signed,
@@ -210,8 +210,6 @@ impl Sources<'_> {
             let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
             let stop = facts.find(|fact| fact.key.as_str() == STOPPED_BY_HAND_FACT);
             one.start_command = stop.map(|_| shell::quorate("agent start-member").to_string());
-            // Only a validator's own agent knows whether it can be restarted.
-            one.is_candidate = says(CANDIDATE_FACT, &target);
             // Its own agent knows best, and an enforcer's agent speaks only for its own member.
             let own = current.get(name).and_then(|observe| seen(observe, name));
             one.answers = match own {

@@ -135,7 +135,9 @@ async fn a_restored_disk_stops_when_its_only_witness_returns() {
 
     let running = deployment.start_some([2, 3]).await;
     let config = Config::load(&deployment.configs[&1]).unwrap();
-    let _answering = Coordinator::open(config, notify::Settings::default()).await.unwrap();
+    let _answering = Coordinator::open(config, notify::Settings::default(), |_| Default::default())
+        .await
+        .unwrap();
     let fault = within("the late answer", running[&3].faulted()).await;
     assert!(fault.to_string().contains("the disk was rolled back"), "{fault}");
     assert!(data.join("rolled-back").exists());

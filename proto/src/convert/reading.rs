@@ -1,11 +1,13 @@
 //! The words for verdicts, readings and alarms, shared by `status`, the board and the metrics.
 
-use quorate_attest::reading::{self, ClusterHealth, FirstStep};
+use quorate_attest::id::ClusterId;
+use quorate_attest::reading::{self, ClusterHealth};
 
 use crate::pb::v1::{
     AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
     ReadingSource, ServiceState,
 };
+use crate::planner::FirstStep;
 
 impl ServiceState {
     /// Returns the state in words.
@@ -21,21 +23,29 @@ impl ServiceState {
 }
 
 impl ClusterVerdict {
-    /// Converts a verdict to its message.
-    pub fn of(verdict: &ClusterHealth) -> Self {
+    /// Converts the verdict on `cluster` to its message. Until the planner has named a step, its command is
+    /// the end of the wait or halt that the verdict describes, or else `status`.
+    pub fn of(cluster: &ClusterId, verdict: &ClusterHealth) -> Self {
         let state = match verdict.state {
             reading::ServiceState::Serving => ServiceState::Serving,
             reading::ServiceState::Degraded => ServiceState::Degraded,
             reading::ServiceState::NotServing => ServiceState::NotServing,
             reading::ServiceState::Unknown => ServiceState::Unknown,
         };
+        let step = if verdict.awaits_permits {
+            Some(FirstStep::PermitHosts)
+        } else {
+            verdict.cause.filter(|_| verdict.resume.is_none()).map(|_| FirstStep::Status)
+        };
+        let command = step.map(|step| step.command(cluster)).or_else(|| verdict.resume.clone());
         Self {
             state: state.into(),
             cause: verdict.cause.map(|cause| cause.to_string()).unwrap_or_default(),
             since: verdict.since.map(Into::into),
             summary: verdict.summary.clone(),
-            command: verdict.command.clone().unwrap_or_default(),
-            step: verdict.step.map(|step| step.to_string()).unwrap_or_default(),
+            command: command.unwrap_or_default(),
+            step: step.map_or("", FirstStep::as_str).to_owned(),
+            next: String::new(),
             missing: verdict.missing.iter().map(ToString::to_string).collect(),
             unstarted: verdict.unstarted.iter().map(ToString::to_string).collect(),
         }
@@ -43,7 +53,7 @@ impl ClusterVerdict {
 
     /// Returns the step that `command` runs.
     pub fn first_step(&self) -> Option<FirstStep> {
-        self.step.parse().ok()
+        FirstStep::parse(&self.step)
     }
 
     /// Returns the words that precede the summary: `kv is not serving`.

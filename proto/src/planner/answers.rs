@@ -1,14 +1,17 @@
 //! The planner's inputs, as the coordinators send them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
+use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{Incarnation, LeafIndex};
-use quorate_attest::reading::ClusterReadings;
+use quorate_attest::position::Position;
+use quorate_attest::reading::data::DataNote;
+use quorate_attest::reading::{ClusterReadings, ReadingNote};
 
-use crate::pb::v1::{ClusterStatus, ClusterVerdict, Decision, Fact, Proposal};
+use crate::pb::v1::{AgentState, ClusterStatus, ClusterVerdict, Decision, Fact, Proposal};
 
 /// The ways in which a guarded system recovers, by its profile.
 #[derive(Debug, Clone, Copy, Default)]
@@ -91,6 +94,41 @@ impl Answers {
             replaced: BTreeSet::new(),
         }
     }
+
+    /// Adds a halt or an isolation of `target`, with the `state` under which a coordinator lists it.
+    pub fn restrict(&mut self, target: &str, state: &str) {
+        self.restricted.insert(target.to_owned());
+        self.isolated.extend((state == "isolated").then(|| target.to_owned()));
+    }
+}
+
+/// Combines what the agents of `cluster` have last signed. A saved reading may be older than the replicated
+/// position.
+pub fn last_readings(
+    cluster: &ClusterStatus,
+    notes: Vec<ReadingNote>,
+    positions: &[Position],
+    data: &[DataNote],
+) -> ClusterReadings {
+    let mut notes = BTreeMap::from_iter(notes.into_iter().map(|it| (it.agent.to_string(), it)));
+    for last in positions {
+        let merged = ReadingNote::merged(notes.remove(last.agent.as_str()), last);
+        notes.insert(last.agent.to_string(), merged);
+    }
+    // Ages count by the agents' clocks, because this host's may be wrong.
+    let live = cluster.members.iter().filter(|one| one.agent_state() == AgentState::Live);
+    let now = live.filter_map(|one| Some(notes.get(&one.agent)?.observed)).max();
+    let ids = cluster.members.iter().filter_map(|one| Some((one.member.parse().ok()?, &one.agent)));
+    let mut all = ClusterReadings::new(ids.clone().map(|(id, _)| id), now.unwrap_or(LogTime::MAX));
+    for (id, agent) in ids {
+        if let Some(note) = data.iter().find(|note| note.agent.as_str() == agent) {
+            all.insert_data(&id, note.known.clone());
+            all.set_health(&id, note.health.clone());
+        }
+        notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
+    }
+    all.compare_states();
+    all
 }
 
 /// The verified decision log. It may be long, so it is downloaded only for the few plans that need it.

@@ -7,7 +7,8 @@ use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::health::{Health, MemberCondition, Trouble};
 use quorate_attest::reading::{
-    ClusterReadings, IDLE_FACT, MemberReport, Reading, ReadingNote, Role, Seat, Source,
+    CANDIDATE_FACT, ClusterReadings, IDLE_FACT, MemberReport, Reading, ReadingNote, Role, Seat,
+    Source,
 };
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{STARTING_FACT, STOPPED_FACT};
@@ -33,6 +34,8 @@ pub struct Member {
     /// Whether the member's agent is live, and has sent facts.
     pub(super) is_heard: bool,
     pub(super) is_starting: bool,
+    /// Whether the member's own agent expects a view change on it to end a stall.
+    pub(super) is_candidate: bool,
     /// The mode that the member's agent has last reported for its host.
     pub(super) host: Option<HostMode>,
     /// Whether the member has answered without participating for more than a moment.
@@ -112,6 +115,10 @@ impl Member {
             }),
             is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
             is_starting: facts().any(|fact| fact.key == STARTING_FACT),
+            is_candidate: status.agent_state() == AgentState::Live
+                && facts()
+                    .filter(|fact| fact.key == CANDIDATE_FACT)
+                    .any(|fact| fact.values.first().is_some_and(|target| is_target(target, &id))),
             host: says(HOST_FACT).and_then(|fact| fact.values.last()?.parse().ok()),
             stays_idle: is_idle(status, &answers.readings) && says(IDLE_FACT).is_some(),
             note: note.cloned(),

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! Answers ─► ClusterState::new ─► plan ─► RecoveryPlan ─┬─► Renderer: status, doctor, JSON
+//!                                                       ├─► FirstStep: status, pages, the board
 //!                                                       └─► Agenda: declare-dead
 //! ```
 //!
@@ -14,6 +15,7 @@
 mod agenda;
 mod answers;
 mod data;
+mod first_step;
 mod member;
 mod plan;
 mod proposals;
@@ -26,12 +28,13 @@ mod state;
 mod step;
 
 pub use self::agenda::Agenda;
-pub use self::answers::{Answers, System, VerifiedLog};
+pub use self::answers::{Answers, System, VerifiedLog, last_readings};
+pub use self::first_step::FirstStep;
 pub use self::member::{Member, is_idle};
 pub use self::plan::{Candidate, RecoveryPlan, plan};
 pub use self::proposals::takes_precedence;
 pub use self::reason::{Caution, Reason, Situation};
-pub use self::render::{AGENT_CONFIG, Renderer, SETUP_FILE, START_AGENT};
+pub use self::render::{AGENT_CONFIG, Renderer, SETTLE, SETUP_FILE, START_AGENT, in_context};
 pub use self::service::Service;
 pub use self::start::{
     Exclusion, Pending, StartEvidence, StartNeed, StartPart, StartPlan, StartRefusal,

@@ -85,7 +85,7 @@ impl ClusterState {
         // The call for the verdict may have failed. A coordinator that has just started knows less than the one
         // that sent the status, and must not hide an outage.
         if state.service() == Service::Unknown {
-            let own = ClusterVerdict::of(&state.report().verdict());
+            let own = ClusterVerdict::of(&state.id, &state.report().verdict());
             if state.answers.verdict.is_none() || Service::of(&own) == Service::Outage {
                 state.verdict = own;
             }
@@ -94,7 +94,7 @@ impl ClusterState {
             let mut report = state.report();
             let now = report.now;
             report.members.iter_mut().for_each(|one| one.failing_since = Some(now));
-            state.verdict = ClusterVerdict::of(&report.verdict());
+            state.verdict = ClusterVerdict::of(&state.id, &report.verdict());
         }
         Ok(state)
     }

@@ -30,6 +30,7 @@ pub fn environment(
         storage: Storage::Simulated { disk: Arc::new(disk.clone()), fsync },
         dial: dial(),
         listen: Arc::new(|address| Box::pin(listen(address))),
+        systems: quorate_ops::advice::read::system,
     }
 }
 

@@ -7,10 +7,10 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::export::{ExportVerifier, Root};
 use quorate_attest::id::{ClusterId, MemberId, Origin};
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
-use quorate_attest::log_time::{CosignTime, LogTime};
+use quorate_attest::log_time::CosignTime;
 use quorate_attest::number::{FencingToken, LeafIndex};
 use quorate_attest::position::Position;
-use quorate_attest::reading::{ClusterReadings, ReadingNote};
+use quorate_attest::reading::{Cause, ClusterReadings, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_node::systems;
@@ -21,7 +21,9 @@ use quorate_proto::pb::v1::{
     GetStatusRequest, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
     ListReadingsRequest, Proposal, ProposalState, View,
 };
-use quorate_proto::planner::{Answers, ClusterState, Renderer, Service, System, VerifiedLog};
+use quorate_proto::planner::{
+    Answers, ClusterState, Renderer, Service, System, VerifiedLog, last_readings,
+};
 
 use super::restriction::restrictions;
 use crate::audit::export_to;
@@ -74,7 +76,8 @@ pub(crate) async fn shown_state(
 ) -> Result<ClusterState, Failure> {
     let mut answers = Box::new(overview(session, status, cluster, listed).await?);
     let state = Box::new(classify(Answers::clone(&answers))?);
-    if state.is_untroubled() {
+    // The facts name the candidates for a view change.
+    if state.is_untroubled() && state.verdict.cause != Cause::Stalled.as_str() {
         return Ok(*state);
     }
     // Proposals before decisions, for the same reason as in `state`.
@@ -162,12 +165,9 @@ async fn complete(
     answers.facts = session.newest_facts(&answers.status.name, "").await?;
     answers.declarations = declarations(session, &answers.status).await?;
     let restrictions = restrictions(listed, None);
-    for restriction in restrictions.iter().flatten().filter(|it| it.cluster == answers.status.name)
-    {
-        answers.restricted.insert(restriction.target.clone());
-        if restriction.state == "isolated" {
-            answers.isolated.push(restriction.target.clone());
-        }
+    let name = answers.status.name.clone();
+    for restriction in restrictions.iter().flatten().filter(|it| it.cluster == name) {
+        answers.restrict(&restriction.target, restriction.state);
     }
     let mut state = classify(*answers)?;
     if state.may_have_recovered() {
@@ -249,24 +249,14 @@ async fn declarations(
     }
 }
 
-/// Returns each member's last reading, unverified like the positions in the status. A saved reading may
-/// be older than the replicated position.
+/// Returns each member's last reading, unverified like the positions in the status.
 async fn readings(session: &Session, cluster: &ClusterStatus) -> Result<ClusterReadings, Failure> {
     let request = ListReadingsRequest { cluster: cluster.name.clone() };
     let listed = session.client.list_readings(Route::Any, request).await.unwrap_or_default();
     let notes = listed.readings.iter().filter_map(|note| Signed::<ReadingNote>::parse(note).ok());
-    let mut notes: BTreeMap<_, _> =
-        notes.map(|note| (note.statement.agent.to_string(), note.statement)).collect();
-    for last in listed.positions.iter().filter_map(|note| Signed::<Position>::parse(note).ok()) {
-        let agent = last.statement.agent.to_string();
-        let merged = ReadingNote::merged(notes.remove(&agent), &last.statement);
-        notes.insert(agent, merged);
-    }
-    // Ages count by the agents' clocks, because this host's may be wrong.
-    let live = cluster.members.iter().filter(|one| one.agent_state() == AgentState::Live);
-    let now = live.filter_map(|one| Some(notes.get(&one.agent)?.observed)).max();
-    let ids = cluster.members.iter().filter_map(|one| Some((one.member.parse().ok()?, &one.agent)));
-    let mut all = ClusterReadings::new(ids.clone().map(|(id, _)| id), now.unwrap_or(LogTime::MAX));
+    let positions = listed.positions.iter().filter_map(|it| Signed::<Position>::parse(it).ok());
+    let (notes, positions) =
+        (notes.map(|it| it.statement).collect(), Vec::from_iter(positions.map(|it| it.statement)));
     let data = session.client.data_notes(Route::Any, &cluster.name, Vec::new()).await;
     // Without the marks, wrong data would pass for intact.
     let data = data.map_err(|error| {
@@ -274,15 +264,8 @@ async fn readings(session: &Session, cluster: &ClusterStatus) -> Result<ClusterR
         failure.message = format!("cannot fetch the members' marks: {}", failure.message);
         failure
     })?;
-    for (id, agent) in ids {
-        if let Some(note) = data.iter().find(|note| note.statement.agent.as_str() == agent) {
-            all.insert_data(&id, note.statement.known.clone());
-            all.set_health(&id, note.statement.health.clone());
-        }
-        notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
-    }
-    all.compare_states();
-    Ok(all)
+    let data = Vec::from_iter(data.into_iter().map(|it| it.statement));
+    Ok(last_readings(cluster, notes, &positions, &data))
 }
 
 /// Returns the dead members without a running agent whose agent's key was replaced since their declaration.

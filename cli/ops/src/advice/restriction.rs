@@ -2,8 +2,8 @@
 //!
 //! A coordinator lists them with the readings. They bind nothing: the agents enforce them.
 
-use quorate_attest::shell;
 use quorate_proto::pb::v1::ClusterReading;
+use quorate_proto::planner::in_context;
 use serde::Serialize;
 
 use crate::failure::{Failure, LocalReason};
@@ -22,20 +22,6 @@ pub struct Restriction {
     pub summary: String,
     /// The command line that ends it, quoted for a POSIX shell.
     pub command: String,
-}
-
-/// Adds the caller's `--context` to a command that a coordinator has suggested.
-pub fn in_context(command: &str, context: Option<&str>) -> String {
-    let option = match context.filter(|_| !command.is_empty()) {
-        None => return command.to_owned(),
-        Some(name) if name.starts_with('-') => shell::command([format!("--context={name}")]),
-        Some(name) => shell::command(["--context", name]),
-    };
-    // In a shell, only arguments follow `--`.
-    match command.split_once(" -- ") {
-        Some((options, arguments)) => format!("{options} {option} -- {arguments}"),
-        None => format!("{command} {option}"),
-    }
 }
 
 /// Returns the restrictions in `readings`, oldest first. Their commands repeat `context`.
@@ -74,22 +60,6 @@ mod tests {
         assert!(restrictions(&[read(false)], None).unwrap().is_empty());
         for readings in [&[][..], &[read(true)]] {
             assert!(restrictions(readings, None).unwrap_err().message.contains("not known yet"));
-        }
-    }
-
-    #[test]
-    fn a_context_is_quoted_and_precedes_arguments_that_look_like_flags() {
-        for (command, context, expected) in [
-            ("quorate status", None, "quorate status"),
-            ("", Some("ben"), ""),
-            ("quorate status", Some("b n"), "quorate status --context 'b n'"),
-            (
-                "quorate declare-dead -- -kv",
-                Some("ben"),
-                "quorate declare-dead --context ben -- -kv",
-            ),
-        ] {
-            assert_eq!(in_context(command, context), expected);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! such state. The indented lines below each are what the commands conclude, and `UPDATE_GOLDENFILES=1`
 //! rewrites them.
 
+mod first_step;
 mod generated;
 mod member;
 mod report;

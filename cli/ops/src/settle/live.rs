@@ -14,7 +14,7 @@ use crate::session::Session;
 use crate::{amendment, audit};
 
 /// The next step while a settlement is open.
-pub const COMMAND: &str = "quorate recover settle";
+pub const COMMAND: &str = quorate_proto::planner::SETTLE;
 
 fn is_recovered(status: &GetStatusResponse) -> bool {
     status.origin.parse().is_ok_and(|origin: Origin| origin.incarnation.get() > 1)

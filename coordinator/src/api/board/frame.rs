@@ -2,8 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_attest::reading::FirstStep;
-use quorate_proto::pb::v1 as pb;
+use quorate_proto::{pb::v1 as pb, planner::FirstStep};
 
 use super::{
     Board,

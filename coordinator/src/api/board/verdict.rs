@@ -94,6 +94,7 @@ mod tests {
             since: Some(LogTime::new(NOW_MS - 134_000).unwrap().into()),
             summary: "<n2> does not answer".to_owned(),
             command: "quorate declare-dead kv".to_owned(),
+            next: "Start the silent hosts".to_owned(),
             ..Default::default()
         };
         let readings = [reading("cache", serving), reading("kv", lost)];
@@ -104,6 +105,7 @@ mod tests {
             ["kv is not serving", "the state of new is unknown", "cache is serving"]
         );
         let page = cards[0].render().unwrap();
+        assert!(page.contains("<bdi>Start the silent hosts</bdi>"), "{page}");
         for part in ["&#60;n2&#62; does", "2m 14s ago", "<code>quorate declare-dead kv</code>"] {
             assert!(page.contains(part), "{page}");
         }

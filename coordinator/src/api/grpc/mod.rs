@@ -4,6 +4,7 @@
 //! and epoch, then signatures. Only verified commands reach the Raft log. `replica::error` maps
 //! rejections to statuses.
 
+mod advice;
 mod agents;
 pub(crate) mod amendments;
 mod automation;
@@ -116,6 +117,7 @@ pub struct Context {
     pub(crate) activity: crate::tasks::activity::Activity,
     /// The clusters' verdicts, halts and isolations.
     pub(crate) verdicts: crate::tasks::verdicts::Verdicts,
+    pub(crate) systems: crate::runtime::environment::Systems,
     /// The sinks and the outbox.
     pub(crate) notifier: crate::notify::Notifier,
     pub readiness: Readiness,

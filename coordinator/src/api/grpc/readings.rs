@@ -1,5 +1,7 @@
 //! The `Readings` service: check-ins with a reading, and the last known readings. It needs no quorum.
 
+use std::time::Duration;
+
 use futures::stream::BoxStream;
 use quorate_attest::{id::ClusterId, log_time::LogTime};
 use quorate_core::Machine;
@@ -14,6 +16,9 @@ use super::{
     size_limit::{self, Room},
 };
 use crate::{api::readings, replica::verify};
+
+/// The time for the plans of one answer. A caller without a quorum waits only a few seconds for it.
+const PLAN_WITHIN: Duration = Duration::from_secs(1);
 
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -83,10 +88,11 @@ impl Context {
             readings::describe(&machine, &presence, &verdicts, only.as_ref(), now)
         })
         .await?;
+        let mut advised = self.advise(judged, PLAN_WITHIN).await;
         for one in &mut all {
             if let Ok(cluster) = one.cluster.parse::<ClusterId>() {
                 one.bans = self.bans(&cluster, now).await?;
-                one.verdict = judged.get(&cluster).map(pb::ClusterVerdict::of);
+                one.verdict = advised.remove(&cluster);
                 one.restrictions_unknown = !is_read;
                 if is_read {
                     one.restrictions = self.restrictions(&cluster, now)?;
@@ -97,7 +103,7 @@ impl Context {
     }
 
     /// Lists the halts and isolations in force in `cluster`.
-    fn restrictions(
+    pub(super) fn restrictions(
         &self,
         cluster: &ClusterId,
         now: LogTime,

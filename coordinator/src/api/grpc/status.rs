@@ -93,7 +93,11 @@ fn of_machine(machine: &Machine, now: LogTime, with_hashes: bool) -> GetStatusRe
     status
 }
 
-fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb::ClusterStatus> {
+pub(super) fn of_cluster(
+    machine: &Machine,
+    cluster: &ClusterId,
+    now: LogTime,
+) -> Option<pb::ClusterStatus> {
     let ledger = machine.state().ledger()?;
     let charter = ledger.charter();
     let line = charter.cluster(cluster)?;

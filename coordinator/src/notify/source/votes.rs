@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::reading::FirstStep;
 use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
@@ -18,6 +17,7 @@ use quorate_core::{
     Ledger, OpenProposal, ProposalStatus,
     notify::{Event, Outbox},
 };
+use quorate_proto::planner::FirstStep;
 use quorate_proto::{
     cost::{Cost, LOSS_LABEL},
     pb::v1 as pb,

@@ -24,7 +24,7 @@ pub use self::cluster::ClusterReadings;
 pub use self::note::{FRESH, ReadingNote, Source};
 pub use self::problem::ReadingProblem;
 pub use self::report::{ClusterReport, HaltReport, MemberReport, Seat};
-pub use self::verdict::{Cause, ClusterHealth, Concern, FirstStep, ServiceState};
+pub use self::verdict::{Cause, ClusterHealth, Concern, ServiceState};
 use crate::id::Word;
 use crate::preflight::Loss;
 use crate::text::{UnknownWord, words};

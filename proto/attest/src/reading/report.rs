@@ -35,8 +35,6 @@ pub struct MemberReport {
     pub is_cut_off: bool,
     /// Whether the decision that ends its isolation is being executed, and is not stuck.
     pub is_returning: bool,
-    /// Whether its own agent expects a view change on it to end a stall.
-    pub is_candidate: bool,
     /// Whether it belongs to the cluster's first members and has never run, so that it needs no rejoin.
     pub is_unstarted: bool,
     /// The command that starts it on its host, if it was stopped by hand.
@@ -101,7 +99,6 @@ impl MemberReport {
             seat: Seat::Voter,
             is_cut_off: false,
             is_returning: false,
-            is_candidate: false,
             is_unstarted: false,
             start_command: None,
             has_agent: None,

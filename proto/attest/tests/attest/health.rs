@@ -10,7 +10,7 @@ use quorate_attest::reading::{Cause, ClusterReport};
 use quorate_attest::text::Statement as _;
 
 use crate::fixture::at;
-use crate::verdict::{DECLARE, LOSS, STATUS, chain, command, declaring, outline};
+use crate::verdict::{LOSS, chain, declaring, outline};
 
 const FROZEN: &str = include_str!("../frozen/reading-2-health.txt");
 const FROZEN_STATES: &str = include_str!("../frozen/reading-2-states.txt");
@@ -87,18 +87,18 @@ fn equal_causes_are_named_once_with_their_cure() {
 }
 
 #[test]
-fn only_silent_hosts_lead_to_a_declaration() {
-    for (members, condition, cause, next) in [
-        ("fi fi fi", Alive, "", STATUS),
-        ("fi fi fx", Alive, cause::NO_PEERS, STATUS),
-        ("fs fs fs", CannotStart, cause::DISK_FULL, STATUS),
-        ("fu fu fx", Hung, "", STATUS),
-        ("fi fx fx", Alive, cause::NO_PEERS, DECLARE),
-        ("fi f? f?", Alive, "", DECLARE),
+fn only_silent_hosts_put_the_quorum_out_of_reach() {
+    for (members, condition, cause, is_reachable) in [
+        ("fi fi fi", Alive, "", true),
+        ("fi fi fx", Alive, cause::NO_PEERS, true),
+        ("fs fs fs", CannotStart, cause::DISK_FULL, true),
+        ("fu fu fx", Hung, "", true),
+        ("fi fx fx", Alive, cause::NO_PEERS, false),
+        ("fi f? f?", Alive, "", false),
     ] {
         let report = with_health(members, condition, cause);
         assert_eq!(outline(&report), "not-serving quorum-lost", "{members}");
-        assert_eq!(command(&report), next, "{members}");
+        assert_eq!(report.has_reachable_quorum(), is_reachable, "{members}");
     }
 }
 
@@ -114,7 +114,6 @@ fn members_that_participate_but_commit_nothing_need_their_cure_and_no_start() {
         let mut report = with_health(members, Participating, "flow-control");
         report.needs_cold_start = true;
         assert_eq!(outline(&report), "not-serving no-writes");
-        assert_eq!(command(&report), STATUS);
         assert!(report.verdict().summary.contains("flow-control"));
     }
 }
@@ -144,7 +143,7 @@ fn a_member_that_the_system_has_replaced_is_not_missing() {
         verdict.summary,
         "2 of 2 members work; the system no longer lists n3; the charter lacks the system's id-n4; n3 is stopped"
     );
-    assert_eq!((verdict.command.as_deref(), verdict.concerns.len()), (Some(STATUS), 2));
+    assert_eq!(verdict.concerns.len(), 2);
     assert_eq!(outline(&replaced("s+ fx fs")), "degraded member-missing", "n4 is the writer");
     assert_eq!(outline(&replaced("fi fx fs")), "not-serving quorum-lost");
 
@@ -169,10 +168,7 @@ fn an_arbiter_votes_and_a_learner_does_not() {
 #[test]
 fn a_minority_says_what_it_cannot_reach() {
     let verdict = declaring("fi wx fx", 6).verdict_of_minority().unwrap();
-    assert_eq!(
-        (verdict.cause, verdict.command.as_deref()),
-        (Some(Cause::Unreachable), Some(STATUS))
-    );
+    assert_eq!(verdict.cause, Some(Cause::Unreachable));
     assert!(verdict.summary.contains("cannot reach n2 and n3") && verdict.missing.is_empty());
     assert!(!verdict.summary.contains("declare-dead"));
     for known in ["fs fs fs", "fi fs fx", "w+ fa fa"] {

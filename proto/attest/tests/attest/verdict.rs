@@ -14,8 +14,6 @@ use crate::fixture::{at, charter, key_name};
 
 /// The second at which members fail. Reports are made some seconds later.
 pub(crate) const LOSS: u64 = 1_000;
-pub(crate) const DECLARE: &str = "quorate declare-dead kv";
-pub(crate) const STATUS: &str = "quorate status";
 
 /// Builds a member from two letters. The first is its role: `w`riter, `f`ollower, `s`tandby that takes no
 /// writes, `c`hain node, or `p` for one with only a probe. The second is its state: `+` works, `i` is
@@ -82,10 +80,6 @@ pub(crate) fn outline(report: &ClusterReport) -> String {
     format!("{} {}", verdict.state, verdict.cause.map_or("-", Cause::as_str))
 }
 
-pub(crate) fn command(report: &ClusterReport) -> String {
-    report.verdict().command.unwrap_or_default()
-}
-
 type Change = fn(&mut MemberReport);
 
 #[test]
@@ -95,10 +89,9 @@ fn two_lost_hosts_are_an_outage_as_soon_as_their_agents_are_silent() {
         let verdict = declaring(&format!("{survivor} fx fx"), 5).verdict();
         assert_eq!(verdict.state, ServiceState::NotServing, "{survivor}");
         assert_eq!(verdict.summary, "it has lost quorum: n2 and n3 do not answer; n1 is left");
-        assert_eq!((verdict.since, verdict.command.as_deref()), (Some(at(LOSS)), Some(DECLARE)));
+        assert_eq!(verdict.since, Some(at(LOSS)));
     }
     assert_eq!(outline(&declaring("fi w? f?", 5)), "not-serving quorum-lost");
-    assert_eq!(command(&cluster("p+ px px", 5)), STATUS, "nothing says that it declares");
 }
 
 #[test]
@@ -165,7 +158,6 @@ fn a_passing_probe_does_not_show_that_a_member_serves_once_its_reading_fails() {
     };
     let mut all = unreadable("w+ f+ f+", 3);
     assert_eq!(outline(&all), "unknown no-reports");
-    assert_eq!(command(&all), "quorate doctor");
     assert_eq!(
         all.verdict().summary,
         "too few members are known to work: n1, n2 and n3 answer, but cannot be read"
@@ -191,15 +183,12 @@ fn a_passing_probe_does_not_show_that_a_member_serves_once_its_reading_fails() {
 }
 
 #[test]
-fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_expects_one() {
+fn a_chain_is_out_by_its_alarm() {
     let all = "c+ c+ c+ c+";
     assert_eq!(outline(&chain(all, &[])), "serving -");
     assert_eq!(outline(&chain("c+ c+ cx cx", &[])), "degraded member-missing");
-    let mut stalled = chain(all, &[(0, "late"), (2, "late")]);
+    let stalled = chain(all, &[(0, "late"), (2, "late")]);
     assert_eq!(outline(&stalled), "not-serving stalled");
-    assert_eq!(command(&stalled), STATUS);
-    stalled.members[2].is_candidate = true;
-    assert_eq!(command(&stalled), "quorate view-change --cluster kv");
     let mut banned = chain(all, &[(3, "late")]);
     banned.members[3].is_cut_off = true;
     assert_eq!(outline(&banned), "degraded unconfirmed");
@@ -352,7 +341,7 @@ fn a_declaration_ends_the_outage_only_when_its_survivor_runs() {
     (report.awaits_survivor, report.declaring) = (false, None);
     let after = report.verdict();
     assert_eq!(after.summary, "it runs with 1 of 3 members: n2 and n3 are declared dead");
-    assert_eq!((after.state, after.command.as_deref()), (ServiceState::Degraded, Some(DECLARE)));
+    assert_eq!(after.state, ServiceState::Degraded);
     report.members[1].seat = Seat::Joining;
     assert_eq!(outline(&report), "degraded member-missing");
 
@@ -364,23 +353,21 @@ fn a_declaration_ends_the_outage_only_when_its_survivor_runs() {
 
 #[test]
 fn a_cluster_that_never_ran_needs_its_start_and_one_that_ran_may_need_a_cold_one() {
-    let start = "quorate system start --cluster kv";
     for members in ["f0 f0 f0", "p+ p0 p0"] {
         let new = declaring(members, 60);
         assert_eq!(outline(&new), "not-serving not-started");
-        assert_eq!(command(&new), start);
     }
     let mut starting = declaring("f+ f0 f0", 60);
     (starting.awaits_survivor, starting.declaring) = (true, Some((1, Some(StartKind::First))));
     assert_eq!(outline(&starting), "not-serving not-started");
-    for (members, expected, next) in [
-        ("fs fs fs", "not-serving cold-start", start),
-        ("fs fs fx", "not-serving cold-start", STATUS),
-        ("fi fx fx", "not-serving quorum-lost", DECLARE),
+    for (members, expected) in [
+        ("fs fs fs", "not-serving cold-start"),
+        ("fs fs fx", "not-serving cold-start"),
+        ("fi fx fx", "not-serving quorum-lost"),
     ] {
         let mut report = declaring(members, 6);
         (report.needs_first_start, report.needs_cold_start) = (true, true);
-        assert_eq!((outline(&report).as_str(), command(&report).as_str()), (expected, next));
+        assert_eq!(outline(&report), expected);
     }
 }
 

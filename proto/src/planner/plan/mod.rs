@@ -16,8 +16,8 @@ mod watched;
 mod wrong_data;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::reading::FirstStep;
 
+use super::first_step::FirstStep;
 use super::member::Member;
 use super::reason::{Reason, Situation};
 use super::state::{ClusterState, Strategy};
@@ -60,11 +60,8 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
             .stray_members()
             .or_else(|| state.start_due())
             .or_else(|| state.declaration_under_way())
-            .or_else(|| state.second_choice())
             .or_else(|| state.not_started())
-            .or_else(|| state.wrong_data())
-            .or_else(|| state.lost_quorum())
-            .or_else(|| state.stalled())
+            .or_else(|| state.outage())
             .or_else(|| state.unread_members())
             .or_else(|| state.missing_members()),
     });
@@ -127,6 +124,17 @@ fn waiting_hosts(state: &ClusterState) -> Option<RecoveryPlan> {
         steps.push(Operation::PermitHosts.because(Reason::HostStaysMissing).when(When::IfHostLost));
         RecoveryPlan::new(Situation::HostsWait, true, steps)
     })
+}
+
+impl ClusterState {
+    /// Returns the plan that ends an outage of a cluster that recovers by a declaration, whatever is
+    /// proposed already, and whether or not the coordinators can decide.
+    pub(super) fn outage(&self) -> Option<RecoveryPlan> {
+        self.second_choice()
+            .or_else(|| self.wrong_data())
+            .or_else(|| self.lost_quorum())
+            .or_else(|| self.stalled())
+    }
 }
 
 impl RecoveryPlan {

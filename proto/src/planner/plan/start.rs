@@ -66,7 +66,7 @@ impl ClusterState {
     }
 
     /// Returns the plan if a start is due, unless a declaration or start waits for votes or is decided.
-    pub(super) fn start_due(&self) -> Option<RecoveryPlan> {
+    pub(in crate::planner) fn start_due(&self) -> Option<RecoveryPlan> {
         if self.declaring().is_some() || self.proposed(Kind::DeclareDead).any(awaits_votes) {
             return None;
         }

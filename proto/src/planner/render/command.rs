@@ -14,6 +14,8 @@ use crate::planner::step::{Declare, LeftOut, Operation, StopEvidence, Symptom};
 pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
 /// The script beside that configuration that sets a member up.
 pub const SETUP_FILE: &str = "setup-member.sh";
+/// The next step while a settlement is open.
+pub const SETTLE: &str = "quorate recover settle";
 /// The value of `--accept-loss` for data that has no history in common with the kept one.
 const UNRELATED: &str = "unrelated";
 
@@ -53,6 +55,20 @@ impl Declare {
             options.push((if other.is_fenced { "--fenced" } else { "--dead" }, other.to_string()));
         }
         options
+    }
+}
+
+/// Adds the caller's `--context` to a command that a coordinator has suggested.
+pub fn in_context(command: &str, context: Option<&str>) -> String {
+    let option = match context.filter(|_| !command.is_empty()) {
+        None => return command.to_owned(),
+        Some(name) if name.starts_with('-') => shell::command([format!("--context={name}")]),
+        Some(name) => shell::command(["--context", name]),
+    };
+    // In a shell, only arguments follow `--`.
+    match command.split_once(" -- ") {
+        Some((options, arguments)) => format!("{options} {option} -- {arguments}"),
+        None => format!("{command} {option}"),
     }
 }
 
@@ -230,5 +246,26 @@ impl Renderer {
             .option("--network", network.unwrap_or("NETWORK"))
             .option("--agent", agent);
         if has_coordinator { request.option("--coordinator", "HOST") } else { request }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_context_is_quoted_and_precedes_arguments_that_look_like_flags() {
+        for (command, context, expected) in [
+            ("quorate status", None, "quorate status"),
+            ("", Some("ben"), ""),
+            ("quorate status", Some("b n"), "quorate status --context 'b n'"),
+            (
+                "quorate declare-dead -- -kv",
+                Some("ben"),
+                "quorate declare-dead --context ben -- -kv",
+            ),
+        ] {
+            assert_eq!(in_context(command, context), expected);
+        }
     }
 }

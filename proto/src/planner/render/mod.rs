@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 
 use quorate_attest::id::{ClusterId, MemberId};
 
-pub use self::command::{AGENT_CONFIG, SETUP_FILE};
+pub use self::command::{AGENT_CONFIG, SETTLE, SETUP_FILE, in_context};
+use super::first_step::FirstStep;
 use super::state::ClusterState;
-use super::step::PlannedStep;
+use super::step::{Operation, PlannedStep};
+use crate::pb::v1::{ClusterVerdict, ServiceState};
 
 /// The commands that start an agent. On a host with the unit, the second would run it as another user.
 pub const START_AGENT: &str =
@@ -45,6 +47,31 @@ impl Renderer {
             contexts: Vec::new(),
             keys: BTreeMap::new(),
             is_guided: false,
+        }
+    }
+
+    /// Returns the reason and the command of `step` in one line.
+    pub(super) fn line(&self, step: &PlannedStep) -> String {
+        format!("{} {}", self.why(step).replace('\n', " "), self.command(&step.operation))
+    }
+
+    /// Returns the step for silent hosts, with the `command` for the case that they are lost.
+    pub fn reach_hosts(command: Option<String>) -> String {
+        let lost = command.map(|command| format!(" Only if they are lost: {command}"));
+        format!("Start the silent hosts, or repair the network.{}", lost.unwrap_or_default())
+    }
+
+    /// Returns the line for the command of `verdict`, whose plan begins with `first`.
+    pub(super) fn guided(&self, verdict: &ClusterVerdict, first: Option<&PlannedStep>) -> String {
+        let command = in_context(&verdict.command, self.context.as_deref());
+        if verdict.first_step() != Some(FirstStep::DeclareDead) {
+            command
+        } else if verdict.state() == ServiceState::Degraded {
+            format!("To bring the dead members back: {command}")
+        } else if first.is_some_and(|step| matches!(step.operation, Operation::RunAgent(_))) {
+            Self::reach_hosts(Some(command))
+        } else {
+            command
         }
     }
 

@@ -4,9 +4,8 @@
 //! checks use only that truth, never the planner's view of it. A failure prints the state.
 
 use fastrand::Rng;
-use quorate_attest::reading::FirstStep;
 use quorate_attest::start::StartKind;
-use quorate_proto::planner::{Operation, When, plan};
+use quorate_proto::planner::{FirstStep, Operation, Renderer, When, plan};
 
 use super::scene::Scene;
 use super::{CHAIN, DECLARES, FAILS_OVER, RESEATS};
@@ -281,13 +280,12 @@ fn a_busy_member_is_never_started_and_no_first_step_harms_it() {
     }
 }
 
-/// Pages and the board show the verdict's command, and `status` the plan.
 #[test]
 fn no_verdict_names_a_declaration_while_the_plan_starts_a_member() {
     let mut named = 0;
     for Cluster { text, .. } in clusters(|it| it.has_readings && !it.has_enough_members()) {
         let state = Scene::parse(&text).state();
-        if state.verdict.first_step() == Some(FirstStep::DeclareDead) {
+        if state.advised(&Renderer::new(&state)).first_step() == Some(FirstStep::DeclareDead) {
             named += 1;
             for step in plan(&state).unwrap().steps {
                 let starts = matches!(step.operation, Operation::StartMember(_));

@@ -10,7 +10,7 @@
 //! | lineage | `history=ID`, `fork=ID@POSITION`, `decided=N`, `joined=N` |
 //! | memory | `mark=ID@POSITION` (flushed), `found=CLASS`, then `strayed` or `cleared`; without these, the agent has no mark yet |
 //! | health | `is=CONDITION`, then `cause=WORD`, `command=WORD`, `lists=NAME+NAME` |
-//! | facts | `held`, `held-anew` (with another digest), `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
+//! | facts | `held`, `held-anew` (with another digest), `gated` (stopped for its tombstone), `starting`, `candidate` (for a view change), `proof`, `stale-proof` (of a fence, by n1) |
 //! | log and charter | `removed`, `enforcer`, `isolated`, `banned`, `replaced` (new key), `moved` (new address), `unstarted` |
 //!
 //! A member has a reading only if a word describes one.
@@ -21,7 +21,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{Finding, KnownData, Mark};
 use quorate_attest::reading::health::{Health, Peer, Trouble};
-use quorate_attest::reading::{IDLE_FACT, Reading, ReadingNote, Role, Source};
+use quorate_attest::reading::{CANDIDATE_FACT, IDLE_FACT, Reading, ReadingNote, Role, Source};
 use quorate_attest::start::{FENCED_FACT, STARTING_FACT, STOPPED_FACT};
 use quorate_proto::pb::v1::{AgentState, Fact, MemberState, MemberStatus};
 use quorate_proto::planner::Answers;
@@ -186,6 +186,9 @@ fn set_standing(answers: &mut Answers, id: &MemberId, word: &str) -> Option<()> 
         }
         "gated" => answers.facts.push(fact(name, STOPPED_FACT, &[name])),
         "idle" => answers.facts.push(fact(name, IDLE_FACT, &[name])),
+        "candidate" => {
+            answers.facts.push(fact(name, CANDIDATE_FACT, &[&format!("member:{name}"), "0"]));
+        }
         "starting" => answers.facts.push(fact(name, STARTING_FACT, &[name])),
         "proof" | "stale-proof" => {
             let proof = fact("n1", FENCED_FACT, &[name, &digest()]);

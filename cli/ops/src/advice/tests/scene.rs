@@ -27,13 +27,13 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::number::{Incarnation, LeafIndex};
 use quorate_attest::operator_statement::Scope;
-use quorate_attest::reading::{ClusterReadings, FirstStep};
+use quorate_attest::reading::ClusterReadings;
 use quorate_attest::start::{RECOVERY_FACT, START_PARAM};
 use quorate_proto::pb::v1::{
     Action, ClusterStatus, ClusterVerdict, Decision, DecisionState, Execution, Param, Proposal,
     ProposalState, Refusal, ServiceState, Tally, ValidatorRole, Voter,
 };
-use quorate_proto::planner::{Answers, ClusterState, Renderer, StartNeed, VerifiedLog};
+use quorate_proto::planner::{Answers, ClusterState, FirstStep, Renderer, StartNeed, VerifiedLog};
 use quorate_proto::wkt::Timestamp;
 use quorate_world::{CLUSTER, NETWORK, START_MS, World, agent_secret, note_signer};
 
@@ -114,7 +114,7 @@ impl Scene {
                 answers.incarnation = Incarnation::new(number.parse().unwrap()).ok();
             }
             ["hosts-wait"] => {
-                answers.verdict.as_mut().unwrap().step = FirstStep::PermitHosts.to_string();
+                answers.verdict.as_mut().unwrap().step = FirstStep::PermitHosts.as_str().to_owned();
             }
             ["watching", ref members @ ..] => {
                 answers.facts.extend(members.iter().map(|it| fact(it, "host", &[it, "watching"])));

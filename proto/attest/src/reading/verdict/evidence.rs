@@ -2,7 +2,7 @@
 //! (*honest-outcome*).
 
 use super::describe::{because, clause, names};
-use super::{Cause, ClusterHealth, FirstStep, ServiceState};
+use super::{Cause, ClusterHealth, ServiceState};
 use crate::charter::QuorumKind;
 use crate::mutant;
 use crate::reading::health::{MemberCondition, cause};
@@ -108,7 +108,7 @@ impl ClusterReport {
             shell::quorate("agent accept-disk").option("--reason", "WHY")
         );
         let cause = (ServiceState::NotServing, Cause::WrongData);
-        Some(self.conclude(cause, since, summary, FirstStep::Doctor))
+        Some(self.conclude(cause, since, summary))
     }
 
     /// Says why each member that is not missing is still not known to work.
@@ -178,8 +178,6 @@ impl ClusterReport {
         };
         let out = self.members.iter().filter(|one| !self.works(one));
         let since = out.filter_map(|one| one.failing_since).min();
-        let regrows = is_shown && self.missing().any(|one| one.seat == Seat::Dead);
-        let step = if regrows { self.recover() } else { FirstStep::Status };
-        self.conclude(cause, since, because(&statement, &details), step)
+        self.conclude(cause, since, because(&statement, &details))
     }
 }

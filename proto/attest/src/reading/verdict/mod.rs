@@ -1,18 +1,16 @@
-//! The verdict on a cluster: whether it serves, since when, why, and the next step.
+//! The verdict on a cluster: whether it serves, since when, and why.
 //!
-//! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
+//! It authorises and advises nothing: the planner names the next step. `status`, `doctor`, the board, the metrics and notifications all show it.
 
 mod describe;
 mod evidence;
 mod outage;
 mod shut_out;
-mod step;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use self::describe::{because, names};
 use self::outage::{Outage, exceeded};
-pub use self::step::FirstStep;
 use super::health::cause;
 use super::report::{ClusterReport, Condition, HaltReport, MemberReport, Seat, votes};
 use super::{ClusterReadings, Role};
@@ -112,10 +110,10 @@ pub struct ClusterHealth {
     pub since: Option<LogTime>,
     /// The reason in one sentence, without the cluster's name or a full stop.
     pub summary: String,
-    /// The next step, quoted for a POSIX shell.
-    pub command: Option<String>,
-    /// The step that `command` runs. The end of a halt is none of them.
-    pub step: Option<FirstStep>,
+    /// The command that ends the halt which is the cause, quoted for a POSIX shell.
+    pub resume: Option<String>,
+    /// Whether the shared hosts would go on if operators gave permits. Only a coordinator knows that.
+    pub awaits_permits: bool,
     /// The members that do not do their part.
     pub missing: Vec<MemberId>,
     /// Those of them that await their first start.
@@ -150,10 +148,6 @@ impl ClusterReport {
         let mut verdict = self.counted_by(&roster).judge();
         for difference in describe::differences(&roster) {
             verdict.summary += &format!("; {difference}");
-            if verdict.command.is_none() {
-                verdict.step = Some(FirstStep::Status);
-                verdict.command = Some(FirstStep::Status.command(&self.cluster));
-            }
         }
         let unlisted = self.members.iter().filter(|one| roster.removed.contains(&one.name));
         for remark in self.describe(unlisted).into_iter().chain(describe::arbiters(&roster)) {
@@ -169,7 +163,7 @@ impl ClusterReport {
     /// Judges the cluster for a coordinator without a quorum, which may be the one that is cut off. If it
     /// hears only a minority, it names the members that it cannot reach, and calls none of them down.
     pub fn verdict_of_minority(&self) -> Option<ClusterHealth> {
-        let counted = self.roster().map_or_else(|| self.clone(), |roster| self.counted_by(&roster));
+        let counted = self.counted();
         let verdict = counted.judge();
         let (heard, silent): (Vec<_>, Vec<_>) =
             counted.voters().partition(|one| one.has_agent == Some(true));
@@ -195,8 +189,22 @@ impl ClusterReport {
         )];
         parts.extend(counted.describe(heard.into_iter()));
         let cause = (ServiceState::Unknown, Cause::Unreachable);
-        let unknown = counted.conclude(cause, verdict.since, parts.join("; "), FirstStep::Status);
+        let unknown = counted.conclude(cause, verdict.since, parts.join("; "));
         Some(ClusterHealth { missing: Vec::new(), ..unknown })
+    }
+
+    /// Returns whether the voters on hosts that can be reached would form a quorum, if all of them worked.
+    pub fn has_reachable_quorum(&self) -> bool {
+        let counted = self.counted();
+        let is_reachable = |one: &&MemberReport| {
+            one.seat == Seat::Voter && (one.has_agent != Some(false) || one.answers == Some(true))
+        };
+        let reachable = votes(counted.voters().filter(is_reachable));
+        reachable.saturating_add(counted.outside.votes) >= counted.needed()
+    }
+
+    fn counted(&self) -> Self {
+        self.roster().map_or_else(|| self.clone(), |roster| self.counted_by(&roster))
     }
 
     fn judge(&self) -> ClusterHealth {
@@ -214,9 +222,7 @@ impl ClusterReport {
         (state, cause): (ServiceState, Cause),
         since: Option<LogTime>,
         summary: String,
-        step: FirstStep,
     ) -> ClusterHealth {
-        let command = Some(step.command(&self.cluster));
         let missing = self.missing().map(|one| one.name.clone()).collect();
         let unstarted = self.missing().filter(|one| one.is_unstarted);
         let unstarted = unstarted.map(|one| one.name.clone()).collect();
@@ -225,8 +231,6 @@ impl ClusterReport {
             state,
             cause: Some(cause),
             since,
-            command,
-            step: Some(step),
             missing,
             unstarted,
             ..self.serving(summary)
@@ -238,14 +242,13 @@ impl ClusterReport {
         let member_causes = BTreeSet::from_iter(troubles.map(|trouble| trouble.cause.clone()));
         let concerns =
             self.members.iter().filter_map(|one| Some((one.name.to_string(), self.concern(one)?)));
-        let step = (!member_causes.is_empty()).then_some(FirstStep::Status);
         ClusterHealth {
             state: ServiceState::Serving,
             cause: None,
             since: None,
             summary,
-            command: step.map(|step| step.command(&self.cluster)),
-            step,
+            resume: None,
+            awaits_permits: false,
             missing: Vec::new(),
             unstarted: Vec::new(),
             unlisted: Vec::new(),
@@ -275,9 +278,8 @@ impl ClusterReport {
         halt: &HaltReport,
         since: Option<LogTime>,
     ) -> ClusterHealth {
-        let verdict =
-            self.conclude((state, Cause::Halted), since, halt.summary.clone(), FirstStep::Status);
-        ClusterHealth { command: halt.command.clone(), step: None, ..verdict }
+        let verdict = self.conclude((state, Cause::Halted), since, halt.summary.clone());
+        ClusterHealth { resume: halt.command.clone(), ..verdict }
     }
 
     fn missing(&self) -> impl Iterator<Item = &MemberReport> {
@@ -302,7 +304,7 @@ impl ClusterReport {
         let details = self.describe(strays.into_iter());
         let summary = because("it serves wrong data, so keep clients away", &details);
         let cause = (ServiceState::NotServing, Cause::WrongData);
-        Some(self.conclude(cause, since, summary, FirstStep::Status))
+        Some(self.conclude(cause, since, summary))
     }
 
     /// Judges a cluster in which so many members have halted by plan that it cannot go on. Fewer may be
@@ -313,7 +315,7 @@ impl ClusterReport {
             let summary = because("it has reached a planned halt", &self.describe(self.voters()));
             let cause = (ServiceState::NotServing, Cause::Halted);
             let since = halted().filter_map(|one| one.failing_since).min();
-            self.conclude(cause, since, summary, FirstStep::Status)
+            self.conclude(cause, since, summary)
         })
     }
 
@@ -325,21 +327,11 @@ impl ClusterReport {
         let silent = Vec::from_iter(self.members.iter().filter(|it| it.has_agent == Some(false)));
         if silent.is_empty() {
             let summary = "this coordinator has not heard from any of its agents yet".to_owned();
-            return Some(self.conclude(
-                (ServiceState::Unknown, Cause::NoReports),
-                None,
-                summary,
-                FirstStep::Doctor,
-            ));
+            return Some(self.conclude((ServiceState::Unknown, Cause::NoReports), None, summary));
         }
         let since = silent.iter().filter_map(|one| one.failing_since).max();
         let summary = format!("no agent checks in from {}", names(&silent));
-        Some(self.conclude(
-            (ServiceState::Unknown, Cause::AgentsSilent),
-            since,
-            summary,
-            FirstStep::Doctor,
-        ))
+        Some(self.conclude((ServiceState::Unknown, Cause::AgentsSilent), since, summary))
     }
 
     fn split(&self) -> Option<ClusterHealth> {
@@ -357,7 +349,7 @@ impl ClusterReport {
                  all but one",
                 names(&writers)
             );
-            self.conclude((ServiceState::NotServing, Cause::TwoWriters), Some(since), summary, FirstStep::Doctor)
+            self.conclude((ServiceState::NotServing, Cause::TwoWriters), Some(since), summary)
         })
     }
 
@@ -366,18 +358,18 @@ impl ClusterReport {
         if start == Some(StartKind::First) {
             let summary = format!("decision {number} is starting it for the first time");
             let cause = (ServiceState::NotServing, Cause::NotStarted);
-            return Some(self.conclude(cause, None, summary, FirstStep::Status));
+            return Some(self.conclude(cause, None, summary));
         }
         let since = exceeded(&Vec::from_iter(self.voters_that(Condition::Gone)), self.spare());
         let survivor = Vec::from_iter(self.members.iter().filter(|one| one.seat == Seat::Voter));
-        let (cause, state, step) = if start.is_some() {
-            (Cause::ColdStart, "needs a cold start", FirstStep::Status)
+        let (cause, state) = if start.is_some() {
+            (Cause::ColdStart, "needs a cold start")
         } else {
-            (Cause::QuorumLost, "has lost quorum", self.recover())
+            (Cause::QuorumLost, "has lost quorum")
         };
         let summary =
             format!("it {state}, and decision {number} is recovering it from {}", names(&survivor));
-        Some(self.conclude((ServiceState::NotServing, cause), since, summary, step))
+        Some(self.conclude((ServiceState::NotServing, cause), since, summary))
     }
 
     /// Returns whether a cold start is due. The only member that is left of several needs a declaration.
@@ -395,28 +387,23 @@ impl ClusterReport {
     }
 
     fn explain(&self, outage: Outage) -> ClusterHealth {
-        let Outage { cause, since, summary, step, is_young } = outage;
+        let Outage { cause, since, summary, is_young } = outage;
         let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
         let is_whole = self.voters_that(Condition::Gone).next().is_none();
         let may_be_meant = cause == Cause::NoWrites || cause == Cause::Stalled && is_whole;
         if !self.has_started() {
             let summary = because("it has not been started yet", &details);
-            self.conclude((down, Cause::NotStarted), None, summary, FirstStep::Start)
+            self.conclude((down, Cause::NotStarted), None, summary)
         } else if let Some(halt) = self.halt.as_ref().filter(|_| may_be_meant) {
             self.halted(down, halt, halt.since.or(since))
         } else if is_young {
             let summary = because("no member is known to take writes at this moment", &details);
-            self.conclude(
-                (ServiceState::Degraded, Cause::Electing),
-                since,
-                summary,
-                FirstStep::Status,
-            )
+            self.conclude((ServiceState::Degraded, Cause::Electing), since, summary)
         } else if cause != Cause::Stalled && self.is_cold() {
             let summary = because("it needs a cold start", &details);
-            self.conclude((down, Cause::ColdStart), since, summary, self.cold_start())
+            self.conclude((down, Cause::ColdStart), since, summary)
         } else {
-            self.conclude((down, cause), since, summary, step)
+            self.conclude((down, cause), since, summary)
         }
     }
 
@@ -435,9 +422,7 @@ impl ClusterReport {
             && self.voters_that(Condition::Idle).next().is_none()
             && votes(self.voters().filter(is_fine)) >= self.needed();
         let cause = if is_login { Cause::LoginRefused } else { Cause::NoReports };
-        let has_cure = self.voters().any(|one| one.trouble().is_some());
-        let step = if has_cure { FirstStep::Status } else { FirstStep::Doctor };
         let since = self.voters().filter_map(|one| one.failing_since).max();
-        self.conclude((ServiceState::Unknown, cause), since, summary, step)
+        self.conclude((ServiceState::Unknown, cause), since, summary)
     }
 }

@@ -1,7 +1,6 @@
 //! Finds out whether a write can commit, and if not, since when.
 
 use super::Cause;
-use super::FirstStep;
 use super::describe::{because, clause};
 use crate::id::MemberId;
 use crate::log_time::{LogTime, Span};
@@ -19,7 +18,6 @@ pub(super) struct Outage {
     pub(super) cause: Cause,
     pub(super) since: Option<LogTime>,
     pub(super) summary: String,
-    pub(super) step: FirstStep,
     /// Whether it may still be an election.
     pub(super) is_young: bool,
 }
@@ -57,7 +55,6 @@ impl ClusterReport {
                     "it is stalled, and its states differ",
                     &self.describe(diverged()),
                 ),
-                step: FirstStep::Status,
                 is_young: false,
             });
         }
@@ -67,11 +64,6 @@ impl ClusterReport {
             cause: Cause::Stalled,
             since: Some(stall.since),
             summary: format!("it is stalled: {text}; reported by {reporters}"),
-            step: if self.voters().any(|one| one.is_candidate) {
-                FirstStep::ViewChange
-            } else {
-                FirstStep::Status
-            },
             is_young: false,
         })
     }
@@ -104,7 +96,6 @@ impl ClusterReport {
             cause: Cause::QuorumLost,
             since,
             summary: because("it has lost quorum", details),
-            step: self.regain_quorum(),
             is_young,
         };
         let since = exceeded(&gone, spare);
@@ -173,6 +164,6 @@ impl ClusterReport {
                 (Cause::NoWrites, because("no member takes writes", &details))
             }
         };
-        Outage { cause, since, summary, step: FirstStep::Status, is_young: self.is_young(since) }
+        Outage { cause, since, summary, is_young: self.is_young(since) }
     }
 }

@@ -1,7 +1,7 @@
 //! A member that a decision has shut out, but that takes writes or has taken some since (*one-writer*).
 
 use super::describe::names;
-use super::{Cause, ClusterHealth, FirstStep, HANDOVER, ServiceState};
+use super::{Cause, ClusterHealth, HANDOVER, ServiceState};
 use crate::charter::QuorumKind;
 use crate::mutant;
 use crate::reading::declared::beyond;
@@ -25,7 +25,7 @@ impl ClusterReport {
                 if running.len() == 1 { "it" } else { "them" }
             );
             let cause = (ServiceState::NotServing, Cause::TwoWriters);
-            return self.conclude(cause, None, summary, FirstStep::Doctor);
+            return self.conclude(cause, None, summary);
         }
         let grown = Vec::from_iter(shut_out().filter(|one| self.has_own_writes(one)));
         if grown.is_empty() {
@@ -42,7 +42,7 @@ impl ClusterReport {
             return ClusterHealth { summary, ..verdict };
         }
         let cause = (ServiceState::Degraded, Cause::TwoWriters);
-        self.conclude(cause, verdict.since, summary, FirstStep::Status)
+        self.conclude(cause, verdict.since, summary)
     }
 
     /// Returns whether the cluster has gone on without `member`. An isolated member of a quorum can only
