@@ -2,6 +2,7 @@
 # A script hides Redis's settings. Its primary still starts at once after a stop, a crash of its process with an
 # append-only file, or a reboot, and never on less than its replicas hold.
 
+# shellcheck disable=SC2016  # The script expands its own argument.
 printf '%s\n' '#!/bin/sh' 'exec redis-server "$1"' > serve
 chmod +x serve
 init --members "$(members redis://)" --command "$PWD/serve $PWD/{member}.conf"
