@@ -23,12 +23,12 @@ use thiserror::Error;
 
 use crate::action::Permits;
 use crate::adapters::{Adapters, EvidenceCheck};
-use crate::host::{GateConfig, ProcessConfig};
+use crate::host::{GateConfig, ProcessConfig, Supervisor};
 use crate::member::site::Site;
 use crate::member::stop_check::Remains;
 use crate::probe::{Fence, ProbeAddressInvalid};
 use crate::remediations::ban::evidence::EvidenceTable;
-use crate::remediations::restart::process::ProcessAdapter;
+use crate::remediations::restart::adapter::RestartAdapter;
 use crate::remediations::table::AdapterConfigError;
 use crate::{adapters, systems};
 
@@ -248,8 +248,11 @@ impl Config {
             });
         }
         let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
-        let adapters = match self.process_adapter() {
-            Some(process) => adapters.with(Arc::new(process)),
+        let adapters = match site.supervisor() {
+            Some(it) => {
+                let probe = self.probe.own.clone();
+                adapters.with(Arc::new(RestartAdapter::of_process(member.as_str(), it, probe)))
+            }
             None => adapters,
         };
         let adapters = adapters.with_addresses(&site);
@@ -257,12 +260,10 @@ impl Config {
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 
-    /// Returns the adapter that restarts the member's process, if this agent runs it.
+    /// Returns the supervisor of the member's process, if this agent runs it.
     #[must_use]
-    pub fn process_adapter(&self) -> Option<ProcessAdapter> {
-        let (cluster, member) = (self.cluster.as_str(), self.member.as_str());
-        let process = self.member_process.clone()?;
-        Some(ProcessAdapter::new(cluster, member, process, self.probe.own.clone()))
+    pub fn supervisor(&self) -> Option<Supervisor> {
+        self.site(&Permits::default()).supervisor()
     }
 
     /// Returns what must be gone before this agent's member counts as stopped.

@@ -155,7 +155,7 @@ impl Cluster {
         self.processes.borrow_mut().clear();
         for member in self.members() {
             let config = Config::load(&self.root.join(format!("agent-{member}/agent.toml")));
-            let running = config.ok().and_then(|it| it.process_adapter()?.supervisor().find());
+            let running = config.ok().and_then(|it| it.supervisor()?.find());
             if let Some(pid) = running.and_then(|running| Pid::from_raw(running.pid)) {
                 // It may have exited meanwhile.
                 let _ = rustix::process::kill_process(pid, Signal::KILL);

@@ -13,8 +13,7 @@ use quorate_attest::start::StartKind;
 
 use super::chain::Chain;
 use super::{
-    Action, Adapter, Finding, Halted, MemberReader, Observation, Precondition, RestartJudge,
-    Snapshots,
+    Action, Adapter, Finding, MemberReader, Observation, Precondition, RestartJudge, Snapshots,
 };
 use crate::host::GateConfig;
 
@@ -128,15 +127,6 @@ pub trait MemberControl: Send + Sync + fmt::Debug {
     /// Returns whether the member has started recently and has not answered since. Only a planned
     /// restart interrupts a startup.
     async fn is_starting(&self) -> bool;
-
-    /// Stops the member beside this agent, where this adapter runs it.
-    async fn stop_member(&self, _deadline: Duration) -> Halted {
-        cannot_stop()
-    }
-}
-
-pub(crate) fn cannot_stop() -> Halted {
-    Halted::Unknown("the adapter that restarts the member cannot stop it".to_owned())
 }
 
 /// The role of an adapter whose cluster needs one member to start alone at first, or after a full stop.

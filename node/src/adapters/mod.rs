@@ -19,5 +19,5 @@ pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
 pub use crate::remediations::declare::readmit::seat_conditions;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
-pub use crate::remediations::restart::process::ProcessAdapter;
+pub use crate::remediations::restart::adapter::RestartAdapter;
 pub use crate::remediations::table::AdapterConfigError;

@@ -19,7 +19,7 @@ use crate::profile::Build;
 use crate::remediations::ban::{self, ban_list, nftables};
 use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
-use crate::remediations::restart::{service, systemd};
+use crate::remediations::restart::tables as restart;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
@@ -37,8 +37,8 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("modes", modes::build, modes::PARAMETERS),
     ("nftables", nftables::build, ban::PARAMETERS),
     ("revoke-key", revoke_key::build, revoke_key::PARAMETERS),
-    ("service", service::build, service::PARAMETERS),
-    ("systemd", systemd::build, systemd::PARAMETERS),
+    ("service", restart::build_service, restart::PARAMETERS),
+    ("systemd", restart::build_systemd, restart::SYSTEMD_PARAMETERS),
 ];
 
 /// The adapters of [`REGISTRY`] that drive no particular system. Each acts beside whichever adapter

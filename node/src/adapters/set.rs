@@ -31,7 +31,7 @@ use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
 use crate::remediations::failover::PowerProofs;
-use crate::remediations::restart::JudgedRestart;
+use crate::remediations::restart::judge::JudgedRestart;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]

@@ -5,7 +5,6 @@ use std::path::Path;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::AdapterName;
 use quorate_attest::key::NoteSigner;
-use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_platform::file;
 use quorate_platform::key_file;
@@ -17,7 +16,7 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::adapters::Adapters;
 use crate::config::{Config, EndpointConfig};
-use crate::gate::stopper::{Brake, Marker, Means, Stopper};
+use crate::gate::stopper::{Brake, Marker, Stopper};
 use crate::gate::{Gate, Who};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, StopDelivery};
@@ -144,9 +143,9 @@ pub(super) fn stopper(
     standstill: watch::Sender<Standstill>,
     told: watch::Receiver<Option<StopDelivery>>,
 ) -> Stopper {
-    let brake = Brake::of(config, means(config, adapters)).with_adapters(adapters.clone());
+    let brake = Brake::of(config).with_adapters(adapters.clone());
     let brake = brake.with_marker(Marker::new(config, identity.clone()));
-    if !brake.is_there() {
+    if brake.manager().is_none() {
         let keys = crate::member::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");
     }
@@ -164,16 +163,7 @@ pub(super) fn stopper(
 /// Returns whether an operator may hold the member. The agent must be able to stop it and to probe it, if only by its
 /// pid file; otherwise it could not withdraw a stop that no longer holds.
 pub(super) fn can_hold(config: &Config, brake: &Brake) -> bool {
-    brake.is_there() && (config.member_process.is_some() || config.probe.own.is_some())
-}
-
-/// Returns the means of stopping the member: its process, or the adapter that restarts it.
-fn means(config: &Config, adapters: &Adapters) -> Means {
-    match (config.process_adapter(), adapters.of(Kind::Restart)) {
-        (Some(process), _) => Means::Process(process.supervisor().clone()),
-        (None, Ok(adapter)) => Means::Adapter(adapter),
-        (None, Err(_)) => Means::None,
-    }
+    brake.manager().is_some() && (config.member_process.is_some() || config.probe.own.is_some())
 }
 
 /// Logs each adapter's limitations.
@@ -190,7 +180,6 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::action::Permits;
     use crate::host::GateConfig;
     use crate::remediations::declare::readmit::ReadmitAdapter;
 
@@ -207,8 +196,7 @@ mod tests {
             );
             std::fs::write(&path, text).unwrap();
             let config = Config::load(&path).unwrap();
-            let means = means(&config, &config.adapters(&Permits::default()).unwrap());
-            can_hold(&config, &Brake::new(config.member.clone(), means, None))
+            can_hold(&config, &Brake::of(&config))
         };
         let unit = "[action]\nverify_ms = 120000\n[adapter.systemd]\nunit = \"n1.service\"\n";
         let probe = "[probe]\naddress = \"tcp://127.0.0.1:2\"\n";

@@ -174,7 +174,8 @@ impl Supervisor {
     }
 
     /// Sets the member's addresses, which help to recognize a process that others started.
-    pub(crate) fn serving(self, addresses: Vec<String>) -> Self {
+    #[must_use]
+    pub fn serving(self, addresses: Vec<String>) -> Self {
         Self { addresses, ..self }
     }
 

@@ -3,15 +3,18 @@
 
 pub(crate) mod bolt;
 pub(crate) mod command;
+pub(crate) mod container;
 pub(crate) mod copies;
 pub(crate) mod crc;
 pub(crate) mod footprint;
 pub(crate) mod forensic;
 pub(crate) mod programs;
+pub(crate) mod replace;
 pub(crate) mod service;
 pub(crate) mod service_commands;
 pub(crate) mod site;
 pub(crate) mod startup;
+pub(crate) mod status;
 pub(crate) mod stop_check;
 pub(crate) mod systemd_bus;
 pub(crate) mod systemd_unit;

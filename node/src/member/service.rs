@@ -1,5 +1,8 @@
 //! The member as a service that an adapter stops and starts: the agent's process, a systemd unit,
 //! or whatever the configured commands control.
+//!
+//! Every action, and the gate's stopper, reaches the member through one [`Manager`]. It knows no log, order
+//! or verdict. Its answers are in [`super::status`], and the proof of a stop is in [`super::stop_check`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +10,7 @@ use std::time::Duration;
 
 use super::service_commands::{MemberCommands, RunState, TABLE};
 use super::stop_check::Remains;
-use super::systemd_unit::{MemberUnit, unit_in};
+use super::systemd_unit::{MemberUnit, STOP, unit_in};
 use crate::action::Halted;
 use crate::host::last_run::{Ending, LastRun};
 use crate::host::launch::Launch;
@@ -94,19 +97,65 @@ impl Manager {
         }
     }
 
-    /// Ends the processes that it knows.
+    /// Returns the pause between two requests for its status. Commands cost more than a look at `/proc`.
+    pub(crate) const fn pause(&self) -> Duration {
+        match self {
+            Self::Process(_) | Self::Unit(_) => Duration::from_millis(100),
+            Self::Commands(_) => Duration::from_secs(1),
+        }
+    }
+
+    /// Says what to do about a member that answers although this manager does not run it.
+    pub(crate) fn stray_advice(&self) -> String {
+        match self {
+            Self::Process(supervisor) => {
+                let file = supervisor.config().pid_file.display();
+                format!("write the id of the member's process to {file}")
+            }
+            Self::Unit(unit) => format!("stop what answers, because {} does not run it", unit.name),
+            Self::Commands(_) => format!("correct [adapter.{TABLE}] running, or stop what answers"),
+        }
+    }
+
+    /// Ends the processes that it knows, for an action.
     async fn end_processes(&self, grace: Duration) -> Halted {
-        let ended = match self {
-            Self::Process(supervisor) => match supervisor.look() {
-                Found::Running(running) => {
-                    supervisor.stop_within(running, grace).await.map_err(|error| error.to_string())
-                }
-                Found::Ended | Found::Unknown => return Halted::Ended("no process".to_owned()),
-            },
-            Self::Unit(unit) => unit.stop(grace).await,
-            Self::Commands(commands) => return commands.halt(grace).await,
-        };
-        ended.map_or_else(Halted::Runs, |()| Halted::Stopped)
+        match self {
+            // Even a unit without a process passes a stop on to the units that are part of it.
+            Self::Unit(unit) => unit.stop(grace, STOP).await.unwrap_or_else(Halted::Runs),
+            Self::Process(_) | Self::Commands(_) => self.halt(grace).await,
+        }
+    }
+}
+
+/// What the gate's stopper needs of a service manager. The simulator has a fake one.
+pub trait Stoppable: Send + Sync {
+    /// Ends the member's processes within about `limit`, and does nothing if there are none. The result is
+    /// [`Halted::Stopped`] only if the member was seen to run and to end.
+    fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted>;
+}
+
+impl Stoppable for Manager {
+    fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted> {
+        match self {
+            Self::Process(supervisor) => Box::pin(halt_process(supervisor, limit)),
+            Self::Unit(unit) => Box::pin(unit.halt(limit)),
+            Self::Commands(commands) => Box::pin(commands.halt(limit)),
+        }
+    }
+}
+
+async fn halt_process(supervisor: &Supervisor, grace: Duration) -> Halted {
+    let Found::Running(running) = supervisor.look() else {
+        let file = supervisor.config().pid_file.display();
+        return Halted::Ended(format!(
+            "{file} names no running process, and this agent has not seen one end; a \
+             `probe.address` that refuses connections would confirm the stop"
+        ));
+    };
+    match supervisor.stop_within(running, grace).await {
+        Ok(()) if supervisor.find().is_none() => Halted::Stopped,
+        Ok(()) => Halted::Runs("another process of the member is running".to_owned()),
+        Err(failure) => Halted::Runs(failure.to_string()),
     }
 }
 
@@ -175,6 +224,11 @@ impl Service {
     /// Returns the member of `remains`, if it has a manager.
     pub(crate) fn leaving(remains: Remains) -> Option<Self> {
         Some(Self { manager: remains.manager.clone()?, remains })
+    }
+
+    /// Returns a service of which only the manager is known.
+    pub(crate) fn alone(manager: Manager) -> Self {
+        Self { remains: Remains { manager: Some(manager.clone()), ..Remains::default() }, manager }
     }
 
     /// Returns the member's run, if it has a process. An error means that this is unknown.

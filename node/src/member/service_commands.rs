@@ -80,8 +80,16 @@ pub(crate) struct MemberCommands {
     pub(crate) inside: Option<Program>,
     pub(crate) grace: Duration,
     start_limit: Duration,
-    /// When the member was last seen not to be stopped. Clones share it.
-    seen: watch::Sender<Option<Instant>>,
+    /// The latest answer of `running`. Clones share it.
+    seen: watch::Sender<Option<Sighting>>,
+}
+
+/// A state, and when it was first and last seen.
+#[derive(Debug)]
+struct Sighting {
+    state: RunState,
+    first: Instant,
+    last: Instant,
 }
 
 impl MemberCommands {
@@ -154,13 +162,26 @@ impl MemberCommands {
             Some(PENDING) => RunState::Pending,
             Some(_) | None => return Err(unknown(output.summary())),
         };
-        self.seen.send_replace((state != RunState::Stopped).then(Instant::now));
+        self.seen.send_modify(|seen| {
+            let last = Instant::now();
+            let first = seen.take().filter(|it| it.state == state).map_or(last, |it| it.first);
+            *seen = Some(Sighting { state: state.clone(), first, last });
+        });
         Ok(state)
+    }
+
+    /// Returns when the latest state was first seen. The commands tell no start time, so it stands for one.
+    pub(crate) fn unchanged_since(&self) -> Option<Instant> {
+        self.seen.borrow().as_ref().map(|it| it.first)
     }
 
     /// Returns whether the member is known to be stopped, with no start to come.
     pub(crate) async fn is_stopped(&self) -> bool {
-        let is_remembered = self.seen.borrow().is_some_and(|at| at.elapsed() < REMEMBERED);
+        let is_remembered = self
+            .seen
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.state != RunState::Stopped && it.last.elapsed() < REMEMBERED);
         !is_remembered && self.state().await == Ok(RunState::Stopped)
     }
 

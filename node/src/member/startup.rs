@@ -6,6 +6,8 @@ use quorate_platform::pace;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::service::Manager;
+use super::status::Status;
 use super::wait::Wait;
 use crate::host::procfs::Running;
 use crate::host::{patience, procfs};
@@ -13,7 +15,7 @@ use crate::host::{patience, procfs};
 /// The time for the checks at both ends of a stability window.
 const LAST_CHECKS: Duration = Duration::from_secs(10);
 
-/// Tells a process that is still starting from one that hangs. Clones share their state.
+/// Tells a run that is still starting from one that hangs. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Startup {
     /// The longest startup on an idle host: `start_ms`.
@@ -32,13 +34,46 @@ impl Startup {
         }
     }
 
-    pub(crate) fn note_answer(&self) {
+    /// Records that the member of `manager` has just answered, which ends its startup.
+    pub(crate) fn note_answer(&self, manager: &Manager) {
+        let Manager::Commands(commands) = manager else { return self.mark_answered() };
+        // A run that was first seen when it hangs would seem new. So they are asked, once for each run.
+        if commands.unchanged_since().is_none_or(|since| self.has_not_answered_since(since)) {
+            let (startup, commands) = (self.clone(), commands.clone());
+            drop(quorate_platform::task::spawn(async move {
+                if commands.state().await.is_ok() {
+                    startup.mark_answered();
+                }
+            }));
+        }
+    }
+
+    fn mark_answered(&self) {
         self.answered.send_replace(Some(Instant::now()));
     }
 
-    /// Returns whether `running` is younger than both the limit and the member's last answer. The
-    /// time at its gate does not count, or a member would seem to hang right after a long wait.
-    pub(crate) fn lasts(&self, running: Running) -> bool {
+    fn has_not_answered_since(&self, since: Instant) -> bool {
+        self.answered.borrow().is_none_or(|at| at < since)
+    }
+
+    /// Returns whether the manager is still starting the member, or its run is younger than both the
+    /// limit and the member's last answer.
+    pub(crate) fn lasts(&self, status: &Status) -> bool {
+        match status {
+            Status::Unit(state) if state.active == "activating" && state.job != 0 => true,
+            Status::Process { .. } | Status::Unit(_) => {
+                status.pid().and_then(procfs::alive).is_some_and(|it| self.lasts_for(it))
+            }
+            Status::Commands { since, .. } => {
+                status.run().is_some()
+                    && self.has_not_answered_since(*since)
+                    && since.elapsed() < patience::for_process(self.limit, None)
+            }
+        }
+    }
+
+    /// The time at its gate does not count, or a member would seem to hang right after a long wait.
+    fn lasts_for(&self, running: Running) -> bool {
         if running.is_at_gate() && procfs::stat(running.pid).is_some_and(|stat| !stat.is_paused) {
             self.gated.send_replace(Some(Instant::now()));
             return true;
@@ -69,7 +104,7 @@ impl StartWait {
     }
 
     /// Returns the end of the wait, after a check of the process `pid`.
-    pub(crate) fn end(&self, pid: Option<i32>) -> Instant {
+    fn end(&self, pid: Option<i32>) -> Instant {
         // A check from before a pause of the agent does not describe the present.
         if pace::paused_since(self.checked) {
             return self.began + self.longest;
@@ -77,15 +112,10 @@ impl StartWait {
         self.began + patience::for_process(self.limit, pid).min(self.longest)
     }
 
-    /// Notes that a check begins.
-    pub(crate) fn check(&mut self) {
-        self.checked = Instant::now();
-    }
-
     /// Pauses before the next check. Returns `false` if the wait is over.
     pub(crate) async fn again(&mut self, pid: Option<i32>, pause: Duration) -> bool {
         let goes_on = Wait::until(self.end(pid), pause).again().await;
-        self.check();
+        self.checked = Instant::now();
         goes_on
     }
 }
@@ -110,8 +140,8 @@ mod tests {
             let startup = Startup::new(10_000);
             // An earlier answer ends the startup of any process that is not at its gate.
             std::thread::sleep(Duration::from_millis(200));
-            startup.note_answer();
-            let found = startup.lasts(running);
+            startup.mark_answered();
+            let found = startup.lasts_for(running);
             child.wait().unwrap();
             assert_eq!(found, lasts, "{arguments:?}");
         }

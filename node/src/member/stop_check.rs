@@ -3,25 +3,23 @@
 //! The process that the agent or systemd started may be only a wrapper. So the member has stopped when,
 //! besides, its container has ended, its addresses are closed, and nothing locks its data.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::mutant;
 use tokio::time::Instant;
 
+use super::container::Engine;
 use super::service::Manager;
 use super::wait::Wait;
 use crate::action::Halted;
 use crate::host::launch::Container;
 use crate::host::locks::locked_file;
-use crate::host::program::Program;
 use crate::host::supervisor::stray;
 use crate::probe::{Presence, Probe};
 
 /// The time limit of one look at the member's addresses.
 const LOOK: Duration = Duration::from_secs(1);
-/// The time limit of one request to a container engine.
-const ENGINE: Duration = Duration::from_secs(10);
 /// How long a member may outlast its wrapper. With clients attached, etcd takes seven seconds.
 const LINGER: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(100);
@@ -46,11 +44,6 @@ enum RemainsStatus {
 }
 
 impl Remains {
-    /// Returns the remains of a member of which only the probe is known.
-    pub(crate) fn at(probe: Option<Probe>) -> Self {
-        Self { probe, ..Self::default() }
-    }
-
     /// Ends the processes by `end_processes`, and the container within the rest of `grace`. The result is
     /// [`Halted::Stopped`] only if nothing remains, and this agent saw the end or the addresses confirm it.
     pub(crate) async fn stop(
@@ -183,58 +176,6 @@ impl Remains {
     }
 }
 
-/// A named container, and the client of its engine.
-struct Engine {
-    name: String,
-    container: Container,
-}
-
-impl Engine {
-    fn of(container: Container) -> Option<Self> {
-        Some(Self { name: container.name.clone()?, container })
-    }
-
-    /// Returns whether the container runs, is paused, or holds its name until it is removed.
-    async fn runs(&self) -> Result<bool, String> {
-        // `inspect` ends in the same way for a missing container and for an engine that is down.
-        let list = ["ps", "--all", "--no-trunc", "--format", "{{.ID}} {{.Names}} {{.State}}"];
-        let listed = self.call(&list, ENGINE).await?;
-        Ok(listed.lines().any(|line| {
-            let [id, names, state, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
-                return false;
-            };
-            let is_ours = names.split(',').any(|name| name == self.name)
-                || (self.name.len() >= 12 && id.starts_with(&self.name));
-            is_ours
-                && match state.to_ascii_lowercase().as_str() {
-                    "created" | "dead" => false,
-                    "exited" | "stopped" => self.container.is_removed,
-                    _ => true,
-                }
-        }))
-    }
-
-    async fn stop(&self, grace: Duration) -> Result<(), String> {
-        let seconds = grace.as_secs().to_string();
-        self.call(&["stop", "-t", &seconds, &self.name], grace + ENGINE).await.map(drop)
-    }
-
-    async fn call(&self, arguments: &[&str], deadline: Duration) -> Result<String, String> {
-        let Container { client, environment, .. } = &self.container;
-        let mut words = client.clone();
-        words.extend(arguments.iter().map(|word| (*word).to_owned()));
-        let command = Program::in_directory(&words, Path::new("/")).ok_or("no engine")?;
-        let command = environment.iter().fold(command, |it, (name, value)| it.env(name, value));
-        command.succeeds(deadline).await.map_err(|why| {
-            format!(
-                "cannot ask about the container {}: {why}; check that its engine runs and that \
-                 the agent's user may use it",
-                self.name
-            )
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -243,8 +184,9 @@ mod tests {
     async fn a_member_that_still_runs_is_reported_with_the_cause_of_the_failed_stop() {
         let member = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let probe = format!("tcp://{}", member.local_addr().unwrap()).parse().unwrap();
+        let remains = Remains { probe: Some(probe), ..Remains::default() };
         let failed = async { Halted::Unknown("the manager does not answer".to_owned()) };
-        let halted = Remains::at(Some(probe)).stop(Duration::ZERO, failed).await;
+        let halted = remains.stop(Duration::ZERO, failed).await;
         let expected = "the manager does not answer, and its address still accepts connections";
         assert!(matches!(&halted, Halted::Runs(why) if why.starts_with(expected)), "{halted:?}");
     }

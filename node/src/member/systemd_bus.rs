@@ -9,9 +9,6 @@ use serde::Serialize;
 use zbus::zvariant::DynamicType;
 use zbus::{Connection, OwnedObjectPath, OwnedVariant};
 
-use crate::action::{Measure, Witness};
-use crate::probe::Reading;
-
 const MANAGER: &str = "org.freedesktop.systemd1";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 pub(crate) const UNIT: &str = "org.freedesktop.systemd1.Unit";
@@ -20,7 +17,7 @@ pub(crate) const SERVICE: &str = "org.freedesktop.systemd1.Service";
 /// polkit alone takes seconds.
 pub(crate) const CALL: Duration = Duration::from_secs(25);
 
-/// A unit's state, by the manager and the probe.
+/// A unit's state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct State {
     pub(crate) active: String,
@@ -29,8 +26,6 @@ pub(crate) struct State {
     pub(crate) pid: u32,
     pub(crate) started: u64,
     pub(crate) restarts: u32,
-    /// `None` without a probe.
-    pub(crate) answers: Option<Reading>,
 }
 
 impl State {
@@ -60,7 +55,6 @@ impl State {
                 pid: property(&bus, &path, SERVICE, "MainPID").await?,
                 started,
                 restarts: property(&bus, &path, SERVICE, "NRestarts").await?,
-                answers: None,
             })
         })
     }
@@ -75,40 +69,14 @@ impl State {
     pub(crate) fn is_at_rest(&self) -> bool {
         self.pid == 0 && self.job == 0 && matches!(self.active.as_str(), "inactive" | "failed")
     }
-
-    /// Returns whether it is active and answers. A oneshot unit that stands for other units, such as
-    /// Debian's `postgresql.service`, has no main process.
-    pub(crate) fn works(&self) -> bool {
-        self.active == "active" && self.answers.is_none_or(|r| r == Reading::Up)
-    }
-
-    pub(crate) fn witness(&self) -> Witness {
-        let value = |value: String| Measure::Value(value);
-        let answers = match self.answers {
-            None => Measure::Absent,
-            Some(Reading::Unreachable) => Measure::Unreachable,
-            Some(reading) => value(reading.word().into()),
-        };
-        Witness::default()
-            .with("active", value(self.active.clone()))
-            .with("pid", value(self.pid.to_string()))
-            .with("started", value(self.started.to_string()))
-            .with("restarts", value(self.restarts.to_string()))
-            .with("answers", answers)
-    }
 }
 
 impl fmt::Display for State {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let process =
             if self.pid == 0 { "no process".into() } else { format!("process {}", self.pid) };
-        let probe = match self.answers {
-            None => "",
-            Some(Reading::Up) => ", and passes its probe",
-            Some(Reading::Down | Reading::Unreachable) => ", and fails its probe",
-        };
         let job = if self.job == 0 { "" } else { " and a pending job" };
-        write!(out, "{}, with {process}{job} after {} restarts{probe}", self.active, self.restarts)
+        write!(out, "{}, with {process}{job} after {} restarts", self.active, self.restarts)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The member's own systemd unit, for adapters that stop and start it within an action.
+//! A systemd unit: the member's own, or one that it depends on.
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
@@ -9,16 +9,18 @@ use tokio::time::Instant;
 use zbus::{OwnedObjectPath, OwnedVariant};
 
 use super::systemd_bus::{
-    BusFailed, CALL, SERVICE, State, UNIT, call, connect, property, reset_failed, send, within,
+    BusFailed, CALL, SERVICE, State, UNIT, call, connect, property, reset_failed, restart_reaches,
+    send, within,
 };
 use super::unit_environment::{self, Variables};
 use super::wait::Wait;
+use crate::action::Halted;
 use crate::host::last_run::Ending;
 use crate::host::launch::Launch;
 
 const POLL: Duration = Duration::from_millis(100);
 /// Longer than systemd's default `TimeoutStopSec=`.
-const STOP: Duration = Duration::from_secs(100);
+pub(crate) const STOP: Duration = Duration::from_secs(100);
 const SIGKILL: i32 = 9;
 
 /// An entry of `ExecStart`: program, arguments, and the status of its last run.
@@ -161,7 +163,7 @@ impl MemberUnit {
     }
 
     /// Kills the unit's processes. If that fails, systemd's own stop timeout ends them.
-    pub(crate) async fn kill(&self) {
+    async fn kill(&self) {
         let all = (self.name.as_str(), "all", SIGKILL);
         let kill = async { send(&connect(&self.address).await?, "KillUnit", &all).await };
         if let Err(why) = self.ask("kill", kill).await {
@@ -169,19 +171,70 @@ impl MemberUnit {
         }
     }
 
-    /// Queues a start. Earlier failures are cleared first, because they count towards the start limit.
+    /// Queues a start.
     pub(crate) async fn start(&self) -> Result<(), String> {
-        let start = async {
-            let bus = connect(&self.address).await?;
-            reset_failed(&bus, &self.name).await;
-            call(&bus, "StartUnit", &(self.name.as_str(), "replace")).await
-        };
-        self.ask("start", start).await.map(drop)
+        self.ask("start", self.queue_start("StartUnit")).await.map(drop)
     }
 
-    /// Stops the unit, which also cancels a pending automatic restart, and kills it after `grace`.
-    /// With a grace of [`STOP`] or more, only systemd's own timeout kills it.
-    pub(crate) async fn stop(&self, grace: Duration) -> Result<(), String> {
+    /// Earlier failures are cleared first, because they count towards the start limit.
+    async fn queue_start(&self, method: &str) -> Result<OwnedObjectPath, BusFailed> {
+        let bus = connect(&self.address).await?;
+        reset_failed(&bus, &self.name).await;
+        call(&bus, method, &(self.name.as_str(), "replace")).await
+    }
+
+    /// Queues a restart, and returns its job. A process that `is_hung` is killed if it outlasts `grace`.
+    pub(crate) async fn restart(
+        &self,
+        grace: Duration,
+        is_hung: &(dyn Fn() -> bool + Sync),
+    ) -> Result<OwnedObjectPath, BusFailed> {
+        let hung = if is_hung() { self.state().await.map_or(0, |it| it.pid) } else { 0 };
+        let job = self.queue_start("RestartUnit").await?;
+        let wait = Wait::at_most(grace, POLL);
+        while hung != 0 && self.state().await.is_ok_and(|it| it.pid == hung && it.is_changing()) {
+            if !wait.again().await {
+                // The stop may have woken it, so that it now saves its data.
+                if is_hung() {
+                    self.kill().await;
+                }
+                break;
+            }
+        }
+        Ok(job)
+    }
+
+    /// Returns whether systemd passes a restart of `dependency` on to this unit, or that is unknown.
+    pub(crate) async fn is_restarted_with(&self, dependency: &Self) -> bool {
+        // systemd passes a restart on only to a unit that runs.
+        !self.state().await.is_ok_and(|state| state.is_at_rest())
+            && within(CALL, restart_reaches(&self.address, &dependency.name, &self.name))
+                .await
+                .unwrap_or(true)
+    }
+
+    /// Stops the unit unless it is at rest. One that had no process says nothing of a member that was
+    /// started by hand.
+    pub(crate) async fn halt(&self, limit: Duration) -> Halted {
+        let halt = async {
+            let before = self.state().await?;
+            let unseen = format!("{} is {}, and was not seen to run", self.name, before.active);
+            if before.is_at_rest() {
+                return Ok(Halted::Ended(unseen));
+            }
+            let halted = self.stop(Duration::MAX, limit).await?;
+            Ok(if halted == Halted::Stopped && before.pid == 0 {
+                Halted::Ended(unseen)
+            } else {
+                halted
+            })
+        };
+        halt.await.unwrap_or_else(Halted::Unknown)
+    }
+
+    /// Stops the unit, which also cancels a pending automatic restart, and waits up to `limit` for its end,
+    /// because a queued job has stopped nothing. It is killed after `grace`, if that is shorter.
+    pub(crate) async fn stop(&self, grace: Duration, limit: Duration) -> Result<Halted, String> {
         let name = self.name.as_str();
         let stop =
             async { call(&connect(&self.address).await?, "StopUnit", &(name, "replace")).await };
@@ -190,14 +243,16 @@ impl MemberUnit {
         loop {
             let state = self.state().await?;
             if state.is_at_rest() {
-                return Ok(());
+                return Ok(Halted::Stopped);
             }
-            if begin.elapsed() >= grace && grace < STOP && !killed {
+            if begin.elapsed() >= grace && grace < limit && !killed {
                 killed = true;
                 self.kill().await;
             }
-            let late = format!("{name} is still {} after {} s", state.active, STOP.as_secs());
-            Wait::until(begin + STOP, POLL).again_or(late).await?;
+            if !Wait::until(begin + limit, POLL).again().await {
+                let (active, seconds) = (state.active, limit.as_secs());
+                return Ok(Halted::Runs(format!("{name} is still {active} after {seconds} s")));
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::witness::Measure;
 use quorate_node::action::{Adapter, ConditionResult};
-use quorate_node::adapters::{ProcessAdapter, kill_orphans};
-use quorate_node::host::ProcessConfig;
+use quorate_node::adapters::{RestartAdapter, kill_orphans};
+use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::Probe;
 
 const SOON: Duration = Duration::from_secs(5);
@@ -36,11 +36,18 @@ pub(crate) fn process(directory: &Path, command: &[&str]) -> ProcessConfig {
 }
 
 /// Kills what a test has started, also when it fails.
-struct Reaper(ProcessAdapter);
+struct Reaper(RestartAdapter, Supervisor);
+
+impl Reaper {
+    fn new(member: &str, config: ProcessConfig, health: Option<Probe>) -> Self {
+        let supervisor = Supervisor::new(config, &format!("demo/{member}"));
+        Self(RestartAdapter::of_process(member, supervisor.clone(), health), supervisor)
+    }
+}
 
 impl Drop for Reaper {
     fn drop(&mut self) {
-        if let Some(running) = self.0.supervisor().find() {
+        if let Some(running) = self.1.find() {
             let pid = rustix::process::Pid::from_raw(running.pid).expect("a pid");
             let _sent = rustix::process::kill_process_group(pid, rustix::process::Signal::KILL);
         }
@@ -50,7 +57,7 @@ impl Drop for Reaper {
 fn adapter(directory: &Path, command: &[&str], health: Option<Probe>) -> Reaper {
     let member = format!("n-{}", directory.file_name().expect("name").to_string_lossy());
     let config = process(directory, command);
-    Reaper(ProcessAdapter::new("demo", &member, config, health))
+    Reaper::new(&member, config, health)
 }
 
 fn target(directory: &Path) -> String {
@@ -65,24 +72,24 @@ async fn a_dead_process_is_started_once_and_its_restart_is_effective() {
     assert_eq!(prepared.unmet(), None, "it does not run: a restart is due");
     let first = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(first.answer, Answer::Applied, "{first:?}");
-    let running = reaper.0.supervisor().find().expect("it runs");
+    let running = reaper.1.find().expect("it runs");
     let verdict = reaper.0.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
     let again = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(again.answer, Answer::AlreadyApplied, "proven by probe: {again:?}");
-    assert_eq!(reaper.0.supervisor().find(), Some(running), "not started twice");
+    assert_eq!(reaper.1.find(), Some(running), "not started twice");
 }
 
 #[tokio::test]
 async fn a_process_that_works_is_not_restarted() {
     let directory = tempfile::tempdir().expect("directory");
     let reaper = adapter(directory.path(), &["/bin/sleep", "300"], None);
-    let running = reaper.0.supervisor().start().await.expect("started");
+    let running = reaper.1.start().await.expect("started");
     let prepared = prepare(&reaper.0, Kind::Restart, &target(directory.path())).await;
     assert_eq!(prepared.unmet().map(|unmet| unmet.held), Some(ConditionResult::No));
     let refused = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(refused.answer, Answer::RefusedPrecondition, "{refused:?}");
-    assert_eq!(reaper.0.supervisor().find(), Some(running));
+    assert_eq!(reaper.1.find(), Some(running));
 }
 
 #[tokio::test]
@@ -116,7 +123,7 @@ async fn a_hung_process_that_ignores_sigterm_is_killed_with_its_children() {
     // It runs and does not answer: its health probe finds nobody.
     let silent: Probe = "tcp://127.0.0.1:1".parse().expect("a probe");
     let reaper = adapter(directory.path(), &[&hung.to_string_lossy()], Some(silent));
-    let before = reaper.0.supervisor().start().await.expect("started");
+    let before = reaper.1.start().await.expect("started");
     eventually("the child runs", || fs::read_to_string(&child_file).is_ok_and(|s| !s.is_empty()))
         .await;
     let child: i32 = fs::read_to_string(&child_file).expect("read").trim().parse().expect("pid");
@@ -126,7 +133,7 @@ async fn a_hung_process_that_ignores_sigterm_is_killed_with_its_children() {
     let prepared = prepare(&reaper.0, Kind::Restart, &target(directory.path())).await;
     let executed = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(executed.answer, Answer::Applied, "{executed:?}");
-    let after = reaper.0.supervisor().find().expect("another runs");
+    let after = reaper.1.find().expect("another runs");
     assert_ne!(before, after);
     assert!(!is_alive(before.pid), "the old one is dead");
     eventually("its child is dead too", || !is_alive(child)).await;
@@ -136,11 +143,11 @@ async fn a_hung_process_that_ignores_sigterm_is_killed_with_its_children() {
 async fn a_process_is_found_by_its_marker_when_the_pid_file_was_never_written() {
     let directory = tempfile::tempdir().expect("directory");
     let reaper = adapter(directory.path(), &["/bin/sleep", "300"], None);
-    let running = reaper.0.supervisor().start().await.expect("started");
+    let running = reaper.1.start().await.expect("started");
     fs::remove_file(directory.path().join("pid")).expect("remove");
-    assert_eq!(reaper.0.supervisor().find(), Some(running));
+    assert_eq!(reaper.1.find(), Some(running));
     fs::write(directory.path().join("pid"), format!("{} 1\n", std::process::id())).expect("write");
-    assert_eq!(reaper.0.supervisor().find(), Some(running), "a used id is somebody else");
+    assert_eq!(reaper.1.find(), Some(running), "a used id is somebody else");
 }
 
 #[tokio::test]
@@ -148,12 +155,12 @@ async fn a_process_with_the_same_member_name_in_another_deployment_is_ignored() 
     let (ours, theirs) = (tempfile::tempdir().expect("ours"), tempfile::tempdir().expect("theirs"));
     let beside = |directory: &Path| {
         let config = process(directory, &["/bin/sleep", "300"]);
-        Reaper(ProcessAdapter::new("demo", "n1", config, None))
+        Reaper::new("n1", config, None)
     };
     let (ours, theirs) = (beside(ours.path()), beside(theirs.path()));
-    let running = theirs.0.supervisor().start().await.expect("started");
-    assert_eq!(ours.0.supervisor().find(), None);
-    assert_eq!(theirs.0.supervisor().find(), Some(running));
+    let running = theirs.1.start().await.expect("started");
+    assert_eq!(ours.1.find(), None);
+    assert_eq!(theirs.1.find(), Some(running));
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use quorate_node::execute::reapply::{self, Checks};
 use quorate_node::execute::undo::Retries;
 use quorate_node::execute::work::Worker;
 use quorate_node::execute::{Settled, undo};
-use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::gate::stopper::{Brake, Stopper};
 use quorate_node::host::hold::Standstill;
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::log::trust::{Anchor, Trust};
@@ -376,7 +376,7 @@ async fn is_stopped_by_a_tombstone(adapters: impl FnOnce(Target) -> Adapters) ->
     let stopper = Stopper {
         cluster: executor.cluster.clone(),
         member: member.clone(),
-        brake: Brake::new(member, Means::Process(supervisor.clone()), None),
+        brake: Brake::new(member, Some(supervisor.clone()), None),
         data_dir: directory.path().to_owned(),
         journal: executor.journal.clone(),
         standstill,

@@ -8,7 +8,7 @@ use crate::common::stage::open_journal;
 use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
-use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::gate::stopper::{Brake, Stopper};
 use quorate_node::host::hold::{Hold, Stage, Standstill, StopDelivery};
 use quorate_node::journal::JournalHandle;
 use tokio::sync::watch;
@@ -30,7 +30,7 @@ fn scene() -> HoldRig {
     let stopper = Stopper {
         cluster: CLUSTER.parse().expect("a cluster"),
         member: "n1".parse().expect("a member"),
-        brake: Brake::new("n1".parse().expect("a member"), Means::None, None),
+        brake: Brake::new("n1".parse().expect("a member"), None, None),
         data_dir: directory.path().to_owned(),
         journal,
         standstill,

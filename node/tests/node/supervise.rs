@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{Action, Adapter, ConditionResult};
-use quorate_node::adapters::ProcessAdapter;
-use quorate_node::host::{Found, ProcessConfig};
+use quorate_node::adapters::RestartAdapter;
+use quorate_node::host::{Found, ProcessConfig, Supervisor};
 use quorate_node::probe::{Presence, Probe, Reading};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -24,16 +24,18 @@ const TARGET: &str = "member:n1";
 const NOBODY: &str = "tcp://127.0.0.1:1";
 
 /// An adapter whose member is killed when the test ends.
-struct Member(ProcessAdapter);
+struct Member(RestartAdapter, Supervisor);
 
 impl Member {
     fn new(config: ProcessConfig, probe: Option<&str>) -> Self {
-        let probe = probe.map(|address| address.parse().expect("a probe"));
-        Self(ProcessAdapter::new("demo", "n1", config, probe))
+        let address = probe.and_then(|url| url.split('/').nth(2)).map(str::to_owned);
+        let supervisor = Supervisor::new(config, "demo/n1").serving(Vec::from_iter(address));
+        let probe = probe.map(|url| url.parse().expect("a probe"));
+        Self(RestartAdapter::of_process("n1", supervisor.clone(), probe), supervisor)
     }
 
     fn pid(&self) -> Option<i32> {
-        self.0.supervisor().find().map(|running| running.pid)
+        self.1.find().map(|running| running.pid)
     }
 
     async fn restart(&self, action: &Action) -> (Answer, Effect) {
@@ -105,7 +107,7 @@ async fn a_frozen_member_is_replaced_although_its_probe_and_its_grace_outlast_th
     let config = process(directory.path(), &["/bin/sh", "-c", "trap '' TERM; exec sleep 300"]);
     let member =
         Member::new(ProcessConfig { stop_grace_ms: 600_000, start_ms: 0, ..config }, Some(&probe));
-    let frozen = member.0.supervisor().start().await.expect("started");
+    let frozen = member.1.start().await.expect("started");
     let name = || fs::read_to_string(format!("/proc/{}/comm", frozen.pid)).unwrap_or_default();
     eventually("it ignores SIGTERM", || name() == "sleep\n").await;
     send(frozen.pid, Signal::STOP);
@@ -155,7 +157,7 @@ async fn a_process_that_reuses_the_id_is_never_signalled() {
         let directory = tempfile::tempdir().expect("a directory");
         let member = Member::new(process(directory.path(), command), None);
         let neighbour = ByHand::start(directory.path(), name, age);
-        assert_eq!(member.0.supervisor().look(), Found::Unknown, "{name} {age:?}");
+        assert_eq!(member.1.look(), Found::Unknown, "{name} {age:?}");
         assert_eq!(member.restart(&restart()).await, (Answer::Applied, Effect::Effective));
         assert!(is_alive(neighbour.pid()), "{name} {age:?}");
     }
@@ -219,7 +221,7 @@ async fn no_child_outlives_a_stop_or_the_restart_after_a_crash() {
         let config = process(directory.path(), &["/bin/sh", "-c", script]);
         let config = ProcessConfig { directory: Some(directory.path().to_owned()), ..config };
         let member = Member::new(config, Some(NOBODY));
-        let supervisor = member.0.supervisor();
+        let supervisor = &member.1;
         let mut main = supervisor.start().await.expect("started");
         let children =
             [pid_in(&directory.path().join("a")).await, pid_in(&directory.path().join("b")).await];

@@ -205,6 +205,7 @@ pub const ALL: &[Scene] = &[
     scene("listed-files", "a stopped member's log is replaced, added or deleted", readers::listed_files),
     scene("signing-state", "a validator's signing state is reset before a restart", readers::signing_state),
     scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),
+    scene("restarts", "a restart finds a member that its manager does not run, or loses one", stops::restarts),
     scene("start-by-hand", "a dead member is started past its gate and its manager", stops::start_by_hand),
     scene("shut-out", "the data of dead members is marked, and one of them runs all the same", shut_out::play),
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),

@@ -2,10 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::remediation::Kind;
+use quorate_node::action::{Action, Adapter as _, plan_of};
+use quorate_node::adapters::RestartAdapter;
 use quorate_node::config::Config;
-use quorate_node::gate::stopper::{Brake, Means};
+use quorate_node::gate::stopper::Brake;
 use quorate_node::host::launch::Launch;
 use quorate_node::host::{ProcessConfig, Supervisor};
 use tokio::net::TcpListener;
@@ -15,12 +21,11 @@ use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::gates::configure;
 
-/// The agent stops a real process. The member, a FAKE that only listens, is not among its children.
-pub(super) fn wrapper(_: Seed) -> Vec<String> {
-    let folder = tempfile::tempdir().expect("a folder");
+/// Returns the supervisor of a FAKE member that only sleeps.
+fn sleeper(folder: &Path) -> Supervisor {
     let config = ProcessConfig {
         command: ["sleep", "60"].map(str::to_owned).to_vec(),
-        pid_file: folder.path().join("pid"),
+        pid_file: folder.join("pid"),
         directory: None,
         log_file: None,
         environment: BTreeMap::new(),
@@ -28,13 +33,19 @@ pub(super) fn wrapper(_: Seed) -> Vec<String> {
         stable_ms: 0,
         start_ms: 0,
     };
+    Supervisor::new(config, "east/n1")
+}
+
+/// The agent stops a real process. The member, a FAKE that only listens, is not among its children.
+pub(super) fn wrapper(_: Seed) -> Vec<String> {
+    let folder = tempfile::tempdir().expect("a folder");
     let is_confirmed = real_time().block_on(async {
         let member = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let probe = format!("tcp://{}", member.local_addr().expect("an address"));
-        let supervisor = Supervisor::new(config, "east/n1");
+        let supervisor = sleeper(folder.path());
         supervisor.start().await.expect("the wrapper starts");
         let (name, probe) = ("n1".parse().expect("a name"), probe.parse().expect("a probe"));
-        let brake = Brake::new(name, Means::Process(supervisor), Some(probe));
+        let brake = Brake::new(name, Some(supervisor), Some(probe));
         let is_asked_again = async {
             for _ in 0..2 {
                 drop(member.accept().await);
@@ -72,8 +83,7 @@ pub(super) fn start_by_hand(chance: Seed) -> Vec<String> {
         let socket = OwnedFd::from(if has_address { own } else { listen() });
         let started = Command::new("sleep").arg("60").current_dir(folder).stdin(socket).spawn();
         let mut process = started.expect("sleep starts");
-        let managed = config.member_process.clone().expect("its table");
-        let brake = Brake::of(&config, Means::Process(Supervisor::new(managed, "east/n1")));
+        let brake = Brake::of(&config);
         real_time().block_on(brake.keeps_out(true));
         match (process.try_wait().expect("its status").is_none(), is_spared) {
             (true, false) => violations.push(format!("dead-stays-dead: {who} goes on")),
@@ -82,6 +92,35 @@ pub(super) fn start_by_hand(chance: Seed) -> Vec<String> {
         }
         process.kill().and_then(|()| process.wait()).expect("its end");
     }
+    violations
+}
+
+/// A planned restart finds a FAKE member that its manager does not run, and then loses one that ran.
+pub(super) fn restarts(_: Seed) -> Vec<String> {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (supervisor, soon) = (sleeper(folder.path()), Duration::from_secs(5));
+    let action = Action {
+        kind: Kind::Restart,
+        target: "member:n1".parse().expect("a target"),
+        params: vec!["planned yes".parse().expect("a parameter")],
+    };
+    let plan = plan_of(&"process".parse().expect("an adapter"), &action);
+    let mut violations = Vec::new();
+    real_time().block_on(async {
+        let member = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let probe = format!("tcp://{}", member.local_addr().expect("an address"));
+        let probe = Some(probe.parse().expect("a probe"));
+        let adapter = RestartAdapter::of_process("n1", supervisor.clone(), probe);
+        if adapter.prepare(&action, &plan, soon).await.expect("a witness").unmet().is_none() {
+            violations.push("never-worse: a member that answers gets a second process".to_owned());
+        }
+        let running = supervisor.start().await.expect("it starts");
+        let prepared = adapter.prepare(&action, &plan, soon).await.expect("a witness");
+        supervisor.kill(running).await.expect("it ends");
+        if adapter.verify(&prepared, soon).await.effect != Effect::Harmful {
+            violations.push("honest-outcome: a member that worked is lost without harm".to_owned());
+        }
+    });
     violations
 }
 

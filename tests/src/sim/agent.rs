@@ -19,7 +19,7 @@ use quorate_node::execute::record::Records;
 use quorate_node::execute::report::Reporter;
 use quorate_node::execute::work::Worker;
 use quorate_node::execute::{Deadlines, Executor, nonce_under, work};
-use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::gate::stopper::{Brake, Stopper};
 use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::log::link::Link;
@@ -154,7 +154,7 @@ fn worker(
     let stopper = Stopper {
         cluster: cluster(),
         member: machine.label.parse().expect("a member"),
-        brake: Brake::new(member, Means::None, None),
+        brake: Brake::new(member, None, None),
         data_dir: machine.folder.clone(),
         journal: journal.clone(),
         standstill,

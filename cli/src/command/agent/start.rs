@@ -77,13 +77,13 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     if let (Some(process), Some(limit)) = (&mut config.member_process, args.wait_for_permit) {
         permit::let_gate_wait(process, limit)?;
     }
-    let Some(adapter) = config.process_adapter() else {
+    let Some(supervisor) = config.supervisor() else {
         let message =
             format!("{} has no [member_process] or [adapter.service]", args.config.display());
         return Err(Failure::config(message)
             .help("start the member with its service manager, such as `systemctl start UNIT`"));
     };
-    let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
+    let member = config.member.to_string();
     let failed = |cause: String| {
         let help = match &supervisor.config().log_file {
             Some(log) => format!("check [member_process] and read {}", log.display()),

@@ -14,37 +14,23 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::Marker;
-use crate::action::role::cannot_stop;
-use crate::action::{Adapter, Halted, PREFLIGHT_MAX};
+use crate::action::{Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
 use crate::log::trust::View;
-use crate::member::service::MANAGERS;
+use crate::member::service::{MANAGERS, Manager, Stoppable};
 use crate::member::stop_check::Remains;
+use crate::member::systemd_unit::STOP;
 use crate::probe::Probe;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// The time that another program, such as systemd, may take to stop the member.
-const STOP: Duration = Duration::from_secs(100);
-
-/// The means of stopping a member.
-#[derive(Debug, Clone)]
-pub enum Means {
-    /// Its process: `[member_process]`.
-    Process(Supervisor),
-    /// The adapter that restarts it, if that can also stop it: `[adapter.systemd] unit` or
-    /// `[adapter.service]`.
-    Adapter(Arc<dyn Adapter>),
-    /// Nothing.
-    None,
-}
 
 /// Stops this agent's member, and tracks whether the stop was confirmed.
 pub struct Brake {
     member: MemberId,
-    means: Means,
+    manager: Option<Arc<dyn Stoppable>>,
     remains: Remains,
     /// They know the member's data directories, also where `[gate]` names none.
     adapters: Adapters,
@@ -71,18 +57,29 @@ impl fmt::Debug for Brake {
 }
 
 impl Brake {
-    /// Creates a brake. Without a probe, a pid file is neither confirmed nor contradicted.
+    /// Creates the brake of a `process`. Without a probe, its pid file is neither confirmed nor contradicted.
     #[must_use]
-    pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
-        let (remains, obstacle) = (Remains::at(probe), watch::Sender::new(None));
-        let adapters = Adapters::none();
-        Self { member, means, remains, adapters, marker: None, known: Mutex::default(), obstacle }
+    pub fn new(member: MemberId, process: Option<Supervisor>, probe: Option<Probe>) -> Self {
+        let manager = process.map(|it| Manager::Process(Box::new(it)));
+        Self::leaving(member, Remains { manager, probe, directory: None })
     }
 
-    /// Creates the brake of an agent, which also knows its member's container and data directory.
+    /// Creates the brake of an agent, which also knows its member's data directory.
     #[must_use]
-    pub fn of(config: &Config, means: Means) -> Self {
-        Self { remains: config.remains(), ..Self::new(config.member.clone(), means, None) }
+    pub fn of(config: &Config) -> Self {
+        Self::leaving(config.member.clone(), config.remains())
+    }
+
+    fn leaving(member: MemberId, remains: Remains) -> Self {
+        let manager = remains.manager.clone().map(|it| Arc::new(it) as Arc<dyn Stoppable>);
+        let (adapters, obstacle) = (Adapters::none(), watch::Sender::new(None));
+        Self { member, manager, remains, adapters, marker: None, known: Mutex::default(), obstacle }
+    }
+
+    /// Replaces the manager that stops the member.
+    #[must_use]
+    pub fn with_manager(self, manager: Arc<dyn Stoppable>) -> Self {
+        Self { manager: Some(manager), ..self }
     }
 
     /// Sets the adapters, which are asked for the member's data directories.
@@ -108,28 +105,26 @@ impl Brake {
         self.obstacle.subscribe()
     }
 
-    /// Returns whether this agent has a means of stopping the member.
+    /// Returns the manager that stops the member, if this agent has one.
     #[must_use]
-    pub(crate) const fn is_there(&self) -> bool {
-        !matches!(self.means, Means::None)
+    pub fn manager(&self) -> Option<&dyn Stoppable> {
+        self.manager.as_deref()
     }
 
     /// Stops the member if it is running, and returns whether the stop is confirmed. If the log
     /// `tracks_hosts`, a stop covers only this host, so it may be confirmed where the member has never run.
     pub async fn confirms(&self, tracks_hosts: bool) -> bool {
-        self.confirms_after(self.end_processes(tracks_hosts)).await
+        self.confirms_after(async { self.doubted(self.end_processes().await, tracks_hosts) }).await
     }
 
     /// Like `confirms`, for a member that a decision has shut out. Beside its successor it would be a
     /// second writer, so it is also stopped if somebody has started it past its manager.
     pub async fn keeps_out(&self, tracks_hosts: bool) -> bool {
         let end_all = async {
-            let halted = self.end_processes(tracks_hosts).await;
+            let halted = self.end_processes().await;
             // A manager that fails or refuses may well have the process, and would start it again.
-            let has_no_process = matches!(
-                (&halted, &self.means),
-                (Halted::Ended(_), _) | (Halted::Unknown(_), Means::Process(_))
-            );
+            let has_no_process = matches!(halted, Halted::Ended(_));
+            let halted = self.doubted(halted, tracks_hosts);
             if !has_no_process || mutant::is("start-by-hand-goes-on") {
                 return halted;
             }
@@ -172,50 +167,35 @@ impl Brake {
         self.obstacle.send_replace(None);
     }
 
-    async fn end_processes(&self, tracks_hosts: bool) -> Halted {
-        match &self.means {
-            Means::Process(supervisor) => self.stop_process(supervisor, tracks_hosts).await,
-            Means::Adapter(adapter) => match adapter.roles().member {
-                Some(member) => member.stop_member(STOP).await,
-                None => cannot_stop(),
-            },
-            Means::None => Halted::Unknown(format!("only {MANAGERS} could stop it")),
+    async fn end_processes(&self) -> Halted {
+        let Some(manager) = &self.manager else {
+            return Halted::Unknown(format!("only {MANAGERS} could stop it"));
+        };
+        let halted = manager.halt(STOP).await;
+        if halted == Halted::Stopped {
+            tracing::warn!(member = %self.member, "the member must not run, and was stopped");
         }
+        halted
     }
 
-    async fn stop_process(&self, supervisor: &Supervisor, tracks_hosts: bool) -> Halted {
-        match supervisor.look() {
-            Found::Running(running) => {
-                tracing::warn!(member = %self.member, "the member must be stopped but is running; stopping it");
-                match supervisor.stop(running).await {
-                    Ok(()) if supervisor.find().is_none() => Halted::Stopped,
-                    Ok(()) => Halted::Runs("another process of the member is running".to_owned()),
-                    Err(failure) => Halted::Runs(failure.to_string()),
-                }
-            }
-            Found::Ended => {
-                let file = supervisor.config().pid_file.display();
-                Halted::Ended(format!(
-                    "the process of {file} has ended, but this agent has not seen it end; a \
-                         `probe.address` that refuses connections would confirm the stop"
-                ))
-            }
-            Found::Unknown => {
-                let file = &supervisor.config().pid_file;
-                let is_missing = file.try_exists().is_ok_and(|exists| !exists);
-                let file = file.display();
-                match (is_missing, tracks_hosts) {
-                    (true, true) => Halted::Ended(format!(
-                        "{file} is missing; a `probe.address` that refuses connections would \
-                         confirm that the member does not run here"
-                    )),
-                    (true, false) => Halted::Unknown(format!(
-                        "{file} is missing, so the member may never have run on this host, and \
-                         may still run on a former one"
-                    )),
-                    (false, _) => Halted::Unknown(format!("{file} names no process of it")),
-                }
-            }
+    /// Withdraws the finding that the member has ended, if its pid file does not support that.
+    fn doubted(&self, halted: Halted, tracks_hosts: bool) -> Halted {
+        let (Halted::Ended(_), Some(Manager::Process(supervisor))) =
+            (&halted, &self.remains.manager)
+        else {
+            return halted;
+        };
+        let file = &supervisor.config().pid_file;
+        let (is_missing, file) = (file.try_exists().is_ok_and(|exists| !exists), file.display());
+        match (supervisor.look(), is_missing) {
+            (Found::Ended, _) => halted,
+            (Found::Unknown, true) if tracks_hosts => halted,
+            (Found::Unknown, true) => Halted::Unknown(format!(
+                "{file} is missing, so the member may never have run on this host, and may still \
+                 run on a former one"
+            )),
+            (Found::Unknown, false) => Halted::Unknown(format!("{file} names no process of it")),
+            (Found::Running(_), _) => Halted::Runs("it has just been started".to_owned()),
         }
     }
 
@@ -252,8 +232,8 @@ mod tests {
         Supervisor::new(config, "demo/n5")
     }
 
-    fn brake(means: Means, probe: Option<Probe>) -> Brake {
-        Brake::new("n5".parse().unwrap(), means, probe)
+    fn brake(process: Option<Supervisor>, probe: Option<Probe>) -> Brake {
+        Brake::new("n5".parse().unwrap(), process, probe)
     }
 
     #[tokio::test]
@@ -261,7 +241,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let supervisor = supervisor(base.path());
         supervisor.start().await.unwrap();
-        let brake = brake(Means::Process(supervisor.clone()), None);
+        let brake = brake(Some(supervisor.clone()), None);
         assert!(brake.confirms(false).await);
         assert_eq!(supervisor.find(), None);
         // A member that was seen to stop stays stopped when its pid file is removed.
@@ -279,10 +259,10 @@ mod tests {
             if let Some(text) = text {
                 fs::write(base.path().join("pid"), text).unwrap();
             }
-            let brake = brake(Means::Process(supervisor(base.path())), None);
+            let brake = brake(Some(supervisor(base.path())), None);
             assert!(!brake.confirms(false).await, "{text:?}");
         }
-        assert!(!brake(Means::None, None).confirms(false).await);
+        assert!(!brake(None, None).confirms(false).await);
     }
 
     #[tokio::test]
@@ -290,7 +270,7 @@ mod tests {
         let base = tempfile::tempdir().unwrap();
         let listener = TcpListener::bind(quorate_harness::ports::address()).await.unwrap();
         let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
-        let brake = brake(Means::Process(supervisor(base.path())), Some(probe));
+        let brake = brake(Some(supervisor(base.path())), Some(probe));
         assert!(!brake.confirms(true).await, "somebody listens");
         quorate_harness::ports::close(listener);
         assert!(!brake.confirms(false).await);
@@ -300,7 +280,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lasting_obstacle_is_published_until_the_member_is_released() {
         let base = tempfile::tempdir().unwrap();
-        let brake = brake(Means::Process(supervisor(base.path())), None);
+        let brake = brake(Some(supervisor(base.path())), None);
         assert!(!brake.confirms(true).await);
         assert_eq!(*brake.obstacle().borrow(), None, "it may pass");
         tokio::time::advance(PATIENCE).await;
@@ -310,9 +290,9 @@ mod tests {
         assert_eq!(*brake.obstacle().borrow(), None);
     }
 
-    fn old_pid_file(base: &Path) -> Means {
+    fn old_pid_file(base: &Path) -> Option<Supervisor> {
         fs::write(base.join("pid"), "4194999 7\n").unwrap();
-        Means::Process(supervisor(base))
+        Some(supervisor(base))
     }
 
     /// A stale pid file beside a process that was started by hand.
@@ -374,7 +354,7 @@ mod tests {
         supervisor.start().await.unwrap();
         let at = quorate_harness::ports::address();
         let probe: Probe = format!("tcp://{at}").parse().unwrap();
-        let brake = brake(Means::Process(supervisor), Some(probe));
+        let brake = brake(Some(supervisor), Some(probe));
         assert!(brake.confirms(false).await, "it ran, and was seen to end");
         let by_hand = TcpListener::bind(at).await.unwrap();
         assert!(!brake.confirms(false).await, "somebody has started it by hand");

@@ -14,7 +14,7 @@ use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::mutant;
 use tokio::sync::watch;
 
-pub use self::brake::{Brake, Means};
+pub use self::brake::Brake;
 pub use self::marker::Marker;
 pub use crate::action::Halted;
 use crate::host::held::{self, HeldFile};
@@ -22,6 +22,7 @@ use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, enough, readmissi
 use crate::host::stopped;
 use crate::journal::{Journal, JournalFault, JournalHalt, JournalHandle};
 use crate::log::trust::View;
+pub use crate::member::service::Stoppable;
 
 /// Stops this agent's member and publishes its state.
 pub struct Stopper {

@@ -26,7 +26,7 @@ fn a_stop_job_is_told_from_a_crash() {
     ] {
         let restarts = if event == "crash loop" { 5 } else { 0 };
         let started = if event == "unloaded" { 0 } else { STARTED };
-        let state = State { active: active.into(), job, pid, started, restarts, answers: None };
+        let state = State { active: active.into(), job, pid, started, restarts };
         let exit = LastExit {
             result: Some(result.into()),
             restart: Some(restart.into()),

@@ -10,9 +10,8 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::action::{Permits, plan_of};
 use crate::adapters::{Adapters, build};
-use crate::host::{GateConfig, ProcessConfig};
+use crate::host::{GateConfig, ProcessConfig, Supervisor};
 use crate::probe::ProbeConfig;
-use crate::remediations::restart::process::ProcessAdapter;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -20,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 struct Host {
     root: tempfile::TempDir,
     adapters: Adapters,
-    process: ProcessAdapter,
+    process: Supervisor,
     adapter: Arc<dyn Adapter>,
     backups: Backups,
 }
@@ -64,7 +63,7 @@ impl Host {
         let adapters = build(&site, &tables["adapter"].clone().try_into().unwrap()).unwrap();
         let (adapter, backups) =
             (adapters.of(Kind::RestoreBackup).unwrap(), adapters.backups().unwrap().clone());
-        let process = ProcessAdapter::new("demo", "n1", process, None);
+        let process = Supervisor::new(process, "demo/n1");
         Self { root, adapters, process, adapter, backups }
     }
 
@@ -116,9 +115,8 @@ impl Host {
     }
 
     async fn stop(&self) -> bool {
-        let adapter = &self.process;
-        let Some(running) = adapter.supervisor().find() else { return false };
-        adapter.supervisor().stop_within(running, Duration::ZERO).await.is_ok()
+        let Some(running) = self.process.find() else { return false };
+        self.process.stop_within(running, Duration::ZERO).await.is_ok()
     }
 
     /// Stores a backup of raw tar entries: path, type and link target.
@@ -205,7 +203,7 @@ async fn the_old_data_is_put_back_and_served_if_the_member_fails_on_the_new() {
     let host = Host::new("");
     let backup = host.backup_at("13").await;
     host.set_height("20");
-    host.process.supervisor().start().await.unwrap();
+    host.process.start().await.unwrap();
     let (execution, effect) = host.restore(&backup).await;
     assert!(host.stop().await, "{}", execution.detail);
     assert_eq!((execution.answer, effect), (Answer::Failed, Effect::Ineffective));

@@ -1,130 +1,231 @@
-//! Restarts that the cluster's own adapter verifies.
+//! The restart of a member or of a service that it depends on: one procedure for every manager.
 //!
-//! A supervisor or systemd knows only that a new process responds. Only the adapter of the guarded system can tell
-//! whether the member came back with its data.
+//! It compares the ids of [runs](crate::member::status), because neither a manager's answer nor a queued
+//! job proves anything, and a crash loop is up now and then too.
+//!
+//! 1. [`Target::condition`]: a restart is due if it is planned, or if the service does not work although
+//!    its startup is over. One that answers while its manager runs nothing never gets a second process.
+//! 2. [`Target::execute`] looks again, and asks the manager for another run unless one works already.
+//! 3. [`Target::follow`] waits for another run, which must confirm its health throughout the stability
+//!    window. One that was up for 29 of 30 seconds has not.
+//! 4. [`Target::verify`] gives the verdict. A failure is harmful if the service worked before and has no
+//!    run now. While the manager may still act there is no verdict (*single-effect*).
+//!
+//! A manager knows only that a new run answers. [`judge`] adds whether the member has its data.
 
-pub(crate) mod process;
-pub(crate) mod service;
-pub(crate) mod systemd;
+pub(crate) mod adapter;
+pub(crate) mod judge;
+mod look;
+pub(crate) mod tables;
+#[cfg(test)]
+mod tests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::action::role::Roles;
+use self::look::Look;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, RestartJudge,
+    Action, ConditionResult, Execution, MeasuredEffect, Order, Plan, Precondition, Prepared,
 };
+use crate::member::replace::Replacement;
+use crate::member::service::Service;
+use crate::member::startup::{StartWait, Startup};
+use crate::member::status::{Status, UNNAMED};
+use crate::member::wait::Wait;
+use crate::probe::Probe;
 
 /// The name of the condition that a validator remembers what it has signed.
 pub(crate) const SIGNING_STATE: &str = "signing-state";
 
-/// Returns `conditions` as they count for `action`: a vote that adopts the data accepts lost signing state.
-fn as_voted(action: &Action, mut conditions: Vec<Precondition>) -> Vec<Precondition> {
-    for lost in conditions.iter_mut().filter(|it| it.name == SIGNING_STATE && action.adopts_data())
-    {
-        let fact = "it has lost its signing state; this vote accepts that it could sign twice";
-        *lost = Precondition::check(SIGNING_STATE, true, fact);
-    }
-    conditions
-}
+/// The time limit of one probe before the stop and after the start. A hung member must not use up the deadline.
+const ANSWER: Duration = Duration::from_secs(3);
+/// The shortest pause between two looks within the stability window.
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// An adapter that restarts the member, combined with its cluster's verifier.
+/// A service that this agent can restart.
 #[derive(Debug)]
-pub(crate) struct JudgedRestart {
-    pub(crate) restarter: Arc<dyn Adapter>,
-    pub(crate) judge: Arc<dyn RestartJudge>,
+struct Target {
+    service: Service,
+    probe: Option<Probe>,
+    startup: Startup,
+    /// The length of the stability window: `stable_ms`.
+    stable: Duration,
+    /// The plan for which this process has stopped and started the service. It is the only proof where
+    /// `[adapter.service] running` prints the same for every run.
+    replaced: watch::Sender<Option<Plan>>,
 }
 
-/// The minimum time for verification, even if the stability window has used up the deadline.
-const JUDGING_MIN: Duration = Duration::from_secs(2);
-/// The time allowed for checking the verifier's preconditions again, right before the restart.
-const RECHECK: Duration = Duration::from_secs(2);
+/// What became of a restart.
+enum Course {
+    /// Another run has worked throughout the stability window.
+    Stable,
+    Failed(&'static str),
+    /// It cannot be told yet.
+    Open(&'static str),
+}
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Adapter for JudgedRestart {
-    fn describe(&self) -> Description {
-        self.restarter.describe()
+impl Target {
+    fn new(service: Service, probe: Option<Probe>, (start_ms, stable_ms): (u64, u64)) -> Self {
+        let (startup, stable) = (Startup::new(start_ms), Duration::from_millis(stable_ms));
+        Self { service, probe, startup, stable, replaced: watch::Sender::new(None) }
     }
 
-    fn parameters(&self) -> Option<Parameters> {
-        self.restarter.parameters()
+    /// Returns whether `action` is due.
+    fn condition(&self, action: &Action, now: &Look) -> Precondition {
+        use ConditionResult::{No, Unknown, Yes};
+        let is_planned = action.restarts_despite_answers();
+        let is_stray = now.status.is_empty() && now.answers();
+        let (held, why) = if is_stray && !mutant::is("restart-beside-a-stray") {
+            (Unknown, format!("; {}", self.service.manager.stray_advice()))
+        } else if is_planned {
+            (Yes, String::new())
+        } else if now.works() {
+            (No, "; `quorate restart` restarts a member that works".to_owned())
+        } else if action.kind == Kind::Restart && self.is_in_startup(&now.status) {
+            // Only for the member: no planned restart could end a dependency's startup that hangs.
+            (No, format!("; it is still starting (start_ms = {})", self.startup.limit.as_millis()))
+        } else {
+            (Yes, String::new())
+        };
+        let name = if is_planned { "process-known" } else { "not-answering" };
+        Precondition::new(name, held, format!("it is {now}{why}"))
     }
 
-    fn roles(&self) -> Roles<'_> {
-        self.restarter.roles()
+    /// Returns whether the service is in its startup. Without a probe, that ends as soon as it has a run.
+    fn is_in_startup(&self, status: &Status) -> bool {
+        (self.probe.is_some() || status.run().is_none()) && self.startup.lasts(status)
     }
 
-    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
-        self.restarter.probe(action, deadline).await
-    }
-
-    async fn prepare(
+    /// Replaces the run, if that is still due.
+    async fn execute(
         &self,
-        action: &Action,
-        plan: &Plan,
+        prepared: &Prepared,
+        order: &Order,
+        is_hung: &(dyn Fn() -> bool + Sync),
+    ) -> Execution {
+        self.replaced.send_replace(None);
+        let (begin, recheck) = (Instant::now(), ANSWER.min(order.deadline / 4));
+        let now = match self.look(order.deadline, recheck).await {
+            Ok(now) => now,
+            Err(why) => return Execution::refused(why),
+        };
+        if now.works() && now.has_other_run_than(&prepared.witness) {
+            return Execution::new(Answer::AlreadyApplied, format!("it is already {now}"));
+        }
+        let condition = self.condition(&prepared.action, &now);
+        if !condition.holds() {
+            return Execution::refused(condition.fact);
+        }
+        if let Err(refusal) = order.after_checks(begin.elapsed().saturating_sub(recheck)) {
+            return refusal;
+        }
+        let manager = &self.service.manager;
+        let (before, left) =
+            (manager.own_process(), order.deadline.saturating_sub(begin.elapsed()));
+        match order.within(left, self.service.replace(left, is_hung)).await {
+            Ok(Replacement::Done(detail)) => {
+                self.replaced.send_replace(Some(prepared.plan.clone()));
+                Execution::applied(detail)
+            }
+            Ok(Replacement::Queued(detail)) => Execution::applied(detail),
+            Ok(Replacement::Failed(why)) => Execution::failed(why),
+            Ok(Replacement::Unknown(why)) => Execution::unknown(why),
+            Err(why) => match manager.kill_successor(before).await {
+                Some(killed) => Execution::unknown(format!("{why}; {killed}")),
+                None => Execution::unknown(why),
+            },
+        }
+    }
+
+    /// Waits for another run that works, and then for the stability window. Returns the last look too.
+    async fn follow(
+        &self,
+        prepared: &Prepared,
         deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (prepared, (witness, preconditions)) = tokio::join!(
-            self.restarter.prepare(action, plan, deadline),
-            self.judge.before(deadline)
-        );
-        let mut prepared = prepared?;
-        prepared.witness = witness.merged(&prepared.witness);
-        prepared.preconditions.extend(as_voted(action, preconditions));
-        Ok(prepared)
+    ) -> Result<(Course, Look), String> {
+        let (last, pause) = (Instant::now() + deadline, self.service.manager.pause());
+        // It counts only once, because the next restart has the same plan.
+        let was_replaced = self.replaced.send_replace(None).as_ref() == Some(&prepared.plan);
+        let mut starting = StartWait::new(self.startup.limit, self.stable, deadline);
+        loop {
+            let mut now = self.look_closely().await?;
+            let run = now.status.run();
+            let is_replaced =
+                now.has_other_run_than(&prepared.witness) || (was_replaced && run.is_some());
+            let why = match (run.as_deref(), is_replaced) {
+                (Some(_), true) if now.works() => {
+                    if Instant::now() + self.stable > last {
+                        let why = "it works, but too little time is left for the stability window";
+                        return Ok((Course::Open(why), now));
+                    }
+                    let Some(changed) = self.change_within_window(&now).await? else {
+                        return Ok((Course::Stable, now));
+                    };
+                    now = changed;
+                    let why = "it ended or stopped answering within the stability window";
+                    if now.status.run() == run || !now.status.may_have_forked() {
+                        return Ok((Course::Failed(why), now));
+                    }
+                    why
+                }
+                (Some(_), true) => "it does not answer within start_ms",
+                (Some(UNNAMED), false) => {
+                    let why = "`running` prints nothing, so a new run cannot be told from the old";
+                    return Ok((Course::Open(why), now));
+                }
+                (Some(_), false) => "it was not restarted",
+                (None, _) => "it does not run; see its log",
+            };
+            let may_come = is_replaced || now.status.may_change();
+            if may_come && starting.again(now.status.pid(), pause).await {
+                continue;
+            }
+            if !now.status.is_changing() {
+                return Ok((Course::Failed(why), now));
+            }
+            if !Wait::until(last, pause).again().await {
+                return Ok((Course::Open("its manager is still restarting it"), now));
+            }
+        }
     }
 
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let (began, (_, preconditions)) = (Instant::now(), self.judge.before(RECHECK).await);
-        if let Err(why) = Precondition::require(&as_voted(&prepared.action, preconditions)) {
-            return Execution::refused(why);
+    /// Watches the stability window, and returns the first look that differs from `first`.
+    async fn change_within_window(&self, first: &Look) -> Result<Option<Look>, String> {
+        let window = Wait::at_most(self.stable, self.service.manager.pause().max(LOOK_AGAIN));
+        while window.again().await {
+            let now = self.look_closely().await?;
+            if now.witness() != first.witness() {
+                return Ok(Some(now));
+            }
         }
-        self.judge.before_stop(order).await;
-        match order.after_checks(began.elapsed().saturating_sub(RECHECK)) {
-            Ok(rest) => self.restarter.execute(prepared, &rest).await,
-            Err(refusal) => refusal,
-        }
+        Ok(None)
     }
 
+    /// Returns the verdict on the restart.
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let start = Instant::now();
-        let process = self.restarter.verify(prepared, deadline).await;
-        if process.effect != Effect::Effective {
-            return process;
-        }
-        let left = deadline.saturating_sub(start.elapsed()).max(JUDGING_MIN);
-        let data = self.judge.after(&prepared.witness, left).await;
-        let parts = [data.difference, process.difference].into_iter().filter(|it| !it.is_empty());
-        MeasuredEffect {
-            effect: data.effect,
-            after: data.after.merged(&process.after),
-            difference: parts.collect::<Vec<_>>().join("; "),
-        }
+        let (course, mut now) = match Box::pin(self.follow(prepared, deadline)).await {
+            Ok(followed) => followed,
+            Err(why) => return MeasuredEffect::unmeasured(why),
+        };
+        let (effect, why) = match course {
+            Course::Stable => (Effect::Effective, "another run has lasted".to_owned()),
+            Course::Open(why) => (Effect::Inconclusive, why.to_owned()),
+            Course::Failed(why) => {
+                // The run may have ended during the last probe.
+                now.status = self.service.manager.status().await.unwrap_or(now.status);
+                let is_lost = now.worked_in(&prepared.witness) && now.status.run().is_none();
+                if is_lost && !mutant::is("lost-member-is-no-harm") {
+                    (Effect::Harmful, format!("it worked before and is gone: {why}"))
+                } else {
+                    (Effect::Ineffective, why.to_owned())
+                }
+            }
+        };
+        MeasuredEffect { effect, after: now.witness(), difference: format!("{why}; it is {now}") }
     }
-
-    fn goes_on(&self, kind: Kind) -> bool {
-        self.restarter.goes_on(kind)
-    }
-
-    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        self.restarter.rollback(prepared, order).await
-    }
-}
-
-/// Checks that `action` restarts `target`, the member beside this agent.
-fn check_target(action: &Action, target: &str) -> Result<(), PrepareRefused> {
-    if action.kind != Kind::Restart {
-        return Err(PrepareRefused::KindUnknown { kind: action.kind });
-    }
-    if action.target.as_str() != target {
-        return Err(action.refuse_target(format!("this agent runs beside {target}")));
-    }
-    Ok(())
 }

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
 
 use super::reading::{CATCHING_UP, Standing};
 use super::snapshot::Look;
@@ -15,6 +14,7 @@ use crate::action::role::ClusterView as _;
 use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
 use crate::host::patience;
 use crate::member::wait::Wait;
+use crate::remediations::restart::judge::Return;
 
 const POLL: Duration = Duration::from_millis(250);
 /// The time for one round of questions.
@@ -34,33 +34,25 @@ impl RestartJudge for CometAdapter {
         // The last look and the witness follow the wait.
         let wait = patience::leave_room(deadline.saturating_sub(ASK), 2, ASK);
         let (wait, mut first) = (Wait::at_most(wait, POLL), None);
-        let (effect, difference) = loop {
-            let why = match self.came_back(before, &mut first).await {
-                Ok(verdict) => break verdict,
-                Err(why) => why,
-            };
-            if !wait.again().await {
-                break (Effect::Ineffective, why);
+        loop {
+            let found = self.came_back(before, &mut first).await.unwrap_or_else(Return::Awaited);
+            if let Some(verdict) = found.verdict(Witness::default(), wait).await {
+                return MeasuredEffect { after: self.witness(ASK).await, ..verdict };
             }
-        };
-        MeasuredEffect { effect, after: self.witness(ASK).await, difference }
+        }
     }
 }
 
 impl CometAdapter {
-    /// Returns the verdict, or what it waits for. `first` is the height at which the node was first
+    /// Reads the node, and fails with what is still awaited. `first` is the height at which the node was first
     /// seen to take part.
-    async fn came_back(
-        &self,
-        before: &Witness,
-        first: &mut Option<u64>,
-    ) -> Result<(Effect, String), String> {
+    async fn came_back(&self, before: &Witness, first: &mut Option<u64>) -> Result<Return, String> {
         let look = self.look(ASK).await.map_err(|why| format!("its RPC fails ({why})"))?;
         let Look::Following(now) = look else { return Err(CATCHING_UP.to_owned()) };
         let (chain, height) = (&now.status.chain, now.status.height);
         if let Some(former) = before.get(CHAIN).value().filter(|former| *former != chain.as_str()) {
             let why = format!("it runs the chain {chain}, not {former}; check its home folder");
-            return Ok((Effect::Ineffective, why));
+            return Ok(Return::Stuck(why));
         }
         let former = before.get(OWN_HEIGHT).value().and_then(|it| it.parse::<u64>().ok());
         if let Some(former) = former.filter(|former| height < *former) {
@@ -68,14 +60,14 @@ impl CometAdapter {
         }
         match self.standing(&now) {
             Standing::TakesPart => {}
-            Standing::Unknown(why) => return Ok((Effect::Ineffective, why)),
+            Standing::Unknown(why) => return Ok(Return::Stuck(why)),
             Standing::Out(why) => return Err(why),
         }
         let first = *first.get_or_insert(height);
         if now.overdue_at.is_none() {
             let says =
                 format!("it is at height {height} and has joined consensus; no block is due");
-            return Ok((Effect::Effective, says));
+            return Ok(Return::Complete(says));
         }
         // To wait here would keep the slot from the restart that ends the stall.
         if now.is_overdue() {
@@ -83,17 +75,16 @@ impl CometAdapter {
             if self.position(ASK).await > Some(height) {
                 return Err("the chain has only just gone on after a stall".to_owned());
             }
-            let effect =
-                if stall.waits_for_others { Effect::Effective } else { Effect::Ineffective };
+            let found = if stall.waits_for_others { Return::Complete } else { Return::Stuck };
             let says =
                 format!("it is at height {height}, but the chain is stalled: {}", stall.text);
-            return Ok((effect, says));
+            return Ok(found(says));
         }
         match now.own_voter() {
             _ if height <= first => Err(format!("no block has followed height {height} yet")),
-            None => Ok((Effect::Effective, format!("it follows the chain at height {height}"))),
+            None => Ok(Return::Complete(format!("it follows the chain at height {height}"))),
             Some(voter) if voter.voted > first => {
-                Ok((Effect::Effective, format!("it votes again, and the chain is at {height}")))
+                Ok(Return::Complete(format!("it votes again, and the chain is at {height}")))
             }
             Some(_) => Err(format!("the chain is at height {height} without its vote")),
         }

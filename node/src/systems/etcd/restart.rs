@@ -4,22 +4,21 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
-use quorate_attest::shell;
 use tokio::task::JoinSet;
 
 use super::client::{CallFailed, Contact};
 use super::measure::{MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
-use crate::action::{ConditionResult, MeasuredEffect, Precondition, RestartJudge, Witness};
+use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
 use crate::member::wait::Wait;
+use crate::remediations::restart::judge::{LOST_DATA, Return, Voters, needs_rejoin};
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK: Duration = Duration::from_secs(1);
 
 impl EtcdAdapter {
-    /// Counts the voters that would run after a restart of this member, and checks for a majority.
-    async fn finds_a_quorum(&self, each: Duration) -> Result<String, String> {
+    /// Counts the voters of the member's store, and those that would not run after its restart.
+    async fn count_voters(&self, each: Duration) -> Voters {
         let stored = self.stored().await.map(|it| it.members).unwrap_or_default();
         let mut voters: Vec<String> =
             stored.into_iter().filter(|it| !it.is_learner).map(|it| it.name).collect();
@@ -29,8 +28,7 @@ impl EtcdAdapter {
         let others: Vec<&String> = voters.iter().filter(|name| **name != self.member).collect();
         let answering = self.answering(others, each).await;
         let silent = answering.values().filter(|it| **it == Liveness::No).count();
-        let fact = format!("{silent} of {} voters accept no connection", voters.len());
-        if voters.len() - silent > voters.len() / 2 { Ok(fact) } else { Err(fact) }
+        Voters { all: voters.len(), silent }
     }
 
     /// Returns a failed condition if the member has no data although a peer knows that it has run. A
@@ -50,16 +48,7 @@ impl EtcdAdapter {
         let (lists, member) = (asked.join_all().await, &self.member);
         let has_run =
             lists.iter().flatten().any(|it| it.name == *member && !it.client_urls.is_empty());
-        has_run.then(|| Precondition {
-            name: "has-data".to_owned(),
-            held: ConditionResult::No,
-            fact: format!(
-                "{member} has lost its data, which no restart brings back: {}",
-                shell::quorate("proposal create rejoin")
-                    .argument(format_args!("member:{member}"))
-                    .option("--reason", "data lost")
-            ),
-        })
+        has_run.then(|| needs_rejoin(member, LOST_DATA))
     }
 }
 
@@ -68,27 +57,21 @@ impl EtcdAdapter {
 impl RestartJudge for EtcdAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         let each = ASK.min(deadline);
-        let (own, quorum, lost, removal) = tokio::join!(
+        let (own, voters, lost, removal) = tokio::join!(
             self.own.has_leader(each),
-            self.finds_a_quorum(each),
+            self.count_voters(each),
             self.lost_its_data(each),
             Box::pin(self.removal())
         );
-        let (held, fact) = match (own, quorum) {
-            (Err(CallFailed::Silent { contact: Contact::None, .. }), _) => (
-                ConditionResult::Yes,
-                "it accepts no connection, so a start takes nothing away".to_owned(),
-            ),
-            (_, Ok(fact)) => (ConditionResult::Yes, fact),
-            (_, Err(fact)) => {
-                let why = "after a restart it would serve nothing; start the other members, or run \
-                           `quorate status` for the declare-dead command";
-                (ConditionResult::No, format!("{fact}: {why}"))
+        let rejoins = match own {
+            Err(CallFailed::Silent { contact: Contact::None, .. }) => {
+                Ok("it accepts no connection, so a start takes nothing away".to_owned())
             }
+            Ok(_) | Err(_) => voters.allow_restart(),
         };
         let stored = self.stored().await;
         let witness = stored.map(|stored| MemberState::stored(&self.member, &stored).witness());
-        let rejoins = Precondition::new("rejoins", held, fact);
+        let rejoins = Precondition::of("rejoins", rejoins);
         let removed = removal.map(|why| {
             Precondition::check("is-member", false, format!("{}; {}", why.detail, why.cure))
         });
@@ -96,27 +79,18 @@ impl RestartJudge for EtcdAdapter {
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
-        let (wait, was) = (Wait::at_most(deadline, POLL), revision_of(before).unwrap_or(0));
+        let (wait, was) = (Wait::at_most(deadline, POLL), revision_of(before));
         loop {
-            let why = match self.membership(ASK).await {
-                Ok(now) => {
-                    let effect =
-                        if now.revision < was { Effect::Harmful } else { Effect::Effective };
-                    let difference = format!("it serves revision {}, before {was}", now.revision);
-                    return MeasuredEffect { effect, after: now.witness(), difference };
+            let (found, after) = match self.membership(ASK).await {
+                Ok(now) => (Return::at(Some(now.revision), was, Return::Lost), now.witness()),
+                Err(why) => {
+                    let why = format!("it runs and serves no clients: {why}");
+                    (self.count_voters(ASK).await.awaited(why), Witness::default())
                 }
-                Err(why) => why,
             };
-            let difference = match self.finds_a_quorum(ASK).await {
-                Err(fact) => format!("it runs and waits for a quorum: {fact}"),
-                Ok(_) if wait.again().await => continue,
-                Ok(_) => format!("it runs and serves no clients: {why}"),
-            };
-            return MeasuredEffect {
-                effect: Effect::Ineffective,
-                after: Witness::default(),
-                difference,
-            };
+            if let Some(verdict) = found.verdict(after, wait).await {
+                return verdict;
+            }
         }
     }
 }

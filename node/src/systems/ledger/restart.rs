@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::shell;
 use quorate_platform::blocking;
@@ -16,6 +15,7 @@ use super::{LedgerAdapter, POLL};
 use crate::action::{MeasuredEffect, Precondition, RestartJudge, Unsaved, Witness};
 use crate::member::wait::Wait;
 use crate::reading::MemberMemory;
+use crate::remediations::restart::judge::Return;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -29,13 +29,13 @@ impl RestartJudge for LedgerAdapter {
         let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.ask(deadline).await;
-            let (effect, difference) = match self.came_back(before, &now, &mut comparison).await {
-                Ok(()) => (Effect::Effective, "it holds the cluster's data".to_owned()),
-                Err(Mismatch::Differs(why)) => (Effect::Harmful, why),
-                Err(Mismatch::Unsettled(why)) => (Effect::Ineffective, why),
+            let found = match self.came_back(before, &now, &mut comparison).await {
+                Ok(()) => Return::Complete("it holds the cluster's data".to_owned()),
+                Err(Mismatch::Differs(why)) => Return::Behind(why),
+                Err(Mismatch::Unsettled(why)) => Return::Awaited(why),
             };
-            if effect == Effect::Effective || !wait.again().await {
-                return MeasuredEffect { effect, after: now.witness(), difference };
+            if let Some(verdict) = found.verdict(now.witness(), wait).await {
+                return verdict;
             }
         }
     }

@@ -158,7 +158,7 @@ impl NeoAdapter {
             // It may hang since its last timeout.
             Service::Working => stall.seats[own].activity != Activity::Silent || !hears_others,
             Service::Started => {
-                let age = self.process.supervisor().find().and_then(|running| running.age());
+                let age = self.supervisor.find().and_then(|running| running.age());
                 let threshold = self.threshold(chain.block_time()).ok();
                 age.zip(threshold).is_some_and(|(age, threshold)| age < threshold)
             }

@@ -64,11 +64,12 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, MeasuredEffect, Observation, Order,
     Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared,
 };
+use crate::host::Supervisor;
 use crate::host::durable::ignore_missing;
 use crate::host::program::Program;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
-use crate::remediations::restart::process::ProcessAdapter;
+use crate::remediations::restart::adapter::RestartAdapter;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
@@ -133,14 +134,14 @@ pub(crate) fn build(
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let access = table.take_access(site)?;
     let config: NeoConfig = table.clone().read()?;
-    let Some(process) = site.process else {
+    let Some((process, supervisor)) = site.process.zip(site.supervisor()) else {
         let why =
             "this agent does not supervise the node's process: add the table [member_process]";
         let program = if config.program == Variant::NeoGo { "neo-go" } else { "neo-rs" };
         return Err(table.refuse("program", program, why));
     };
     let peers = Peers::of(site, &table);
-    let (cluster, member) = (site.cluster.as_str(), site.member.as_str());
+    let member = site.member.as_str();
     let (mut nodes, mut own) = (Vec::new(), None);
     for NodeConfig { member: name, rpc, p2p, validator } in config.nodes {
         let parse = |url: String| {
@@ -178,7 +179,8 @@ pub(crate) fn build(
     Ok(Arc::new(NeoAdapter {
         own,
         rpc: Rpc::new(rpc),
-        process: ProcessAdapter::new(cluster, member, process.clone(), site.probe.own.clone()),
+        process: RestartAdapter::of_process(member, supervisor.clone(), site.probe.own.clone()),
+        supervisor,
         nodes: nodes.into_iter().map(|(node, _)| node).collect(),
         members: members.collect(),
         restart_by: config.restart_by,
@@ -204,7 +206,8 @@ struct NeoAdapter {
     /// The node beside this agent.
     own: Node,
     rpc: Rpc,
-    process: ProcessAdapter,
+    process: RestartAdapter,
+    supervisor: Supervisor,
     nodes: Vec<Node>,
     /// The members by their validators' keys, from `[evidence]`.
     members: BTreeMap<Key, MemberId>,
@@ -237,7 +240,7 @@ impl NeoAdapter {
 
     /// Stops the node in order, moves `store` away, and starts the node.
     async fn stop_and_start(&self, store: Option<&PathBuf>) -> Result<String, String> {
-        let supervisor = self.process.supervisor();
+        let supervisor = &self.supervisor;
         if let Some(running) = supervisor.find() {
             supervisor.begin_restart();
             supervisor.stop(running).await.map_err(|why| why.to_string())?;
@@ -343,7 +346,7 @@ impl Adapter for NeoAdapter {
 
     async fn clean_up(&self, prepared: &Prepared) {
         if prepared.action.kind == Kind::ForceViewChange && self.is_own(&prepared.action) {
-            self.process.supervisor().thaw();
+            self.supervisor.thaw();
         }
     }
 

@@ -109,7 +109,7 @@ impl MemberReader for NeoAdapter {
 impl NeoAdapter {
     async fn explain_silence(&self) -> String {
         const CHECK: &str = "check its rpc in [adapter.neo] nodes";
-        if self.process.supervisor().find().is_none() {
+        if self.supervisor.find().is_none() {
             return format!("{NO_BLOCK}; start the node, or {CHECK}");
         }
         let config = self.go_config().await;

@@ -78,7 +78,7 @@ impl NeoAdapter {
         diagnosis: &Diagnosis,
         config: &NeoGoConfig,
     ) -> Result<(Running, RestartBy), String> {
-        let supervisor = self.process.supervisor();
+        let supervisor = &self.supervisor;
         let running = supervisor.find().ok_or_else(|| {
             let file = supervisor.config().pid_file.display();
             format!("its process is unknown; write its id to {file}")
@@ -91,7 +91,7 @@ impl NeoAdapter {
 
     /// Returns the reason why a killed process would not come back and take part.
     fn cannot_kill(&self, running: Running, config: &NeoGoConfig) -> Option<String> {
-        let supervisor = self.process.supervisor();
+        let supervisor = &self.supervisor;
         let by_agent = match self.restart_by {
             Some(RestartBy::Signal) => return Some("restart_by is \"signal\"".to_owned()),
             None if !supervisor.has_started(running) => {
@@ -115,7 +115,7 @@ impl NeoAdapter {
     }
 
     fn cannot_start(&self) -> Option<String> {
-        let process = self.process.supervisor().config();
+        let process = self.supervisor.config();
         // The check would search the agent's own PATH.
         if process.environment.contains_key("PATH") {
             return None;
@@ -141,7 +141,7 @@ impl NeoAdapter {
         let done = if self.context.is_some() {
             self.stop_and_start(None).await
         } else {
-            let told = self.process.supervisor().tell(running, Signal::USR2);
+            let told = self.supervisor.tell(running, Signal::USR2);
             told.map(|()| format!("SIGUSR2 to {}", running.text())).map_err(|why| why.to_string())
         };
         done.map_or_else(Execution::unknown, Execution::applied)
@@ -212,7 +212,7 @@ impl NeoAdapter {
         end: Instant,
         steps: &mut Vec<String>,
     ) -> Result<(), String> {
-        let supervisor = self.process.supervisor();
+        let supervisor = &self.supervisor;
         let halfway = Instant::now() + end.saturating_duration_since(Instant::now()) / 2;
         let end = end.checked_sub(MARGIN).unwrap_or(end);
         for attempt in 1..=ATTEMPTS {
@@ -279,7 +279,7 @@ impl NeoAdapter {
 
     /// Resolves when the process that the agent has started is gone.
     async fn start_fails(&self, by: RestartBy) {
-        while by != RestartBy::Agent || self.process.supervisor().start_has_not_failed() {
+        while by != RestartBy::Agent || self.supervisor.start_has_not_failed() {
             sleep(POLL).await;
         }
     }
@@ -291,7 +291,7 @@ impl NeoAdapter {
 
     /// Kills the process unless it has committed. In every other case it runs on, also if this is dropped.
     async fn kill_uncommitted(&self, running: Running, height: u64) -> Result<(), Spared> {
-        let supervisor = self.process.supervisor();
+        let supervisor = &self.supervisor;
         let frozen = supervisor.freeze(running).await.map_err(Spared::Unsafe)?;
         if let Ok(Some(_)) = resolve::timeout(SILENCE, self.rpc.height()).await {
             return Err(Spared::Wrapper);

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
@@ -13,25 +12,9 @@ use crate::action::{MeasuredEffect, Order, Precondition, RestartJudge, Witness};
 use crate::host::join::join_all;
 use crate::member::wait::Wait;
 use crate::probe::Presence;
+use crate::remediations::restart::judge::{LOST_DATA, Return, Voters, needs_rejoin};
 
 const LOOK: Duration = Duration::from_secs(1);
-
-/// The other members that are not declared dead, and how many of them accept connections.
-struct Others {
-    all: usize,
-    present: usize,
-}
-
-impl Others {
-    /// Returns whether they and this member are a majority.
-    fn make_a_quorum(&self) -> bool {
-        2 * (self.present + 1) > self.all + 1
-    }
-
-    fn fact(&self) -> String {
-        format!("{} of {} other members accept connections", self.present, self.all)
-    }
-}
 
 /// The data that a restart would start the member on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +82,7 @@ impl FileAdapter {
         }
         let why = match Data::of(has_data, last) {
             Data::Present => return None,
-            Data::Lost => "has lost its data, which no restart brings back",
+            Data::Lost => LOST_DATA,
             Data::Blank => {
                 let has_steps = self.here.file.join.has_steps() || self.here.file.relist.is_some();
                 if !has_steps || !Box::pin(self.cluster_has_data()).await {
@@ -108,14 +91,11 @@ impl FileAdapter {
                 "has no data, and joins only by the steps of [join]"
             }
         };
-        let member = &self.here.member;
-        let rejoin = shell::quorate("proposal create rejoin")
-            .argument(format_args!("member:{member}"))
-            .option("--reason", "data lost");
-        Some(Precondition::of("has-data", Err(format!("{member} {why}: {rejoin}"))))
+        Some(needs_rejoin(&self.here.member, why))
     }
 
-    async fn others(&self) -> Others {
+    /// Counts this member and the others that are not declared dead.
+    async fn count_voters(&self) -> Voters {
         let view = self.agent.view();
         let known = view.history().and_then(|log| log.cluster(&self.here.cluster));
         let mut ports = self.ports();
@@ -125,10 +105,12 @@ impl FileAdapter {
         });
         let found =
             join_all(ports.iter().map(|(_, port)| port.presence(LOOK)).collect::<Vec<_>>()).await;
-        Others {
-            all: found.len(),
-            present: found.iter().filter(|it| **it == Presence::Somebody).count(),
-        }
+        let silent = found.iter().filter(|it| **it != Presence::Somebody).count();
+        Voters { all: found.len() + 1, silent }
+    }
+
+    async fn awaited(&self, why: String) -> Return {
+        self.count_voters().await.awaited(format!("it runs, but {why}"))
     }
 
     /// Returns whether a decided restart has this agent as its executor.
@@ -148,22 +130,12 @@ impl FileAdapter {
         if is_stopped && !needs_start {
             return Ok("it is stopped, and finds its cluster by itself".to_owned());
         }
-        let others = self.others().await;
-        if needs_start && others.present == 0 {
+        let voters = self.count_voters().await;
+        if needs_start && voters.silent + 1 == voters.all {
             let start = shell::quorate("system start");
-            return Err(format!(
-                "{}, so after a restart it would wait for them: {start}",
-                others.fact()
-            ));
+            return Err(format!("{voters}, so after a restart it would wait for them: {start}"));
         }
-        if others.make_a_quorum() || is_stopped {
-            return Ok(others.fact());
-        }
-        Err(format!(
-            "{}: after a restart it would serve nothing; start the other members, or run `quorate \
-             status` for the declare-dead command",
-            others.fact()
-        ))
+        if is_stopped { Ok(voters.to_string()) } else { voters.allow_restart() }
     }
 }
 
@@ -199,32 +171,17 @@ impl RestartJudge for FileAdapter {
         loop {
             let now = self.now().await;
             let after = witness_of(now.as_ref().unwrap_or(&Default::default()));
-            let why = match now {
+            let found = match now {
                 Ok(now) if now.participating == Some(true) => {
-                    let shown =
-                        |it: Option<u64>| it.map_or("unknown".to_owned(), |it| it.to_string());
-                    let difference = format!(
-                        "it participates at position {}, before {}",
-                        shown(now.position),
-                        shown(was.position)
-                    );
-                    if now.history != was.history || now.position >= was.position {
-                        return MeasuredEffect { effect: Effect::Effective, after, difference };
-                    }
-                    difference
+                    let before = was.position.filter(|_| now.history == was.history);
+                    Return::at(now.position, before, Return::Behind)
                 }
-                Ok(_) => "it runs, but does not participate".to_owned(),
-                Err(why) => format!("it runs, but cannot be read: {why}"),
+                Ok(_) => self.awaited("does not participate".to_owned()).await,
+                Err(why) => self.awaited(format!("cannot be read: {why}")).await,
             };
-            let others = self.others().await;
-            let difference = if !others.make_a_quorum() {
-                format!("it runs and waits for a quorum: {}", others.fact())
-            } else if wait.again().await {
-                continue;
-            } else {
-                why
-            };
-            return MeasuredEffect { effect: Effect::Ineffective, after, difference };
+            if let Some(verdict) = found.verdict(after, wait).await {
+                return verdict;
+            }
         }
     }
 }

@@ -10,7 +10,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::{Adapter, ConditionResult, PrepareRefused};
 use quorate_node::gate::Start;
-use quorate_node::gate::stopper::Halted;
+use quorate_node::gate::stopper::{Brake, Halted};
 use tokio::net::{TcpListener, UnixListener};
 use zbus::connection::Builder;
 use zbus::{Guid, OwnedObjectPath, interface};
@@ -233,6 +233,17 @@ struct Site {
     directory: tempfile::TempDir,
 }
 
+impl Site {
+    /// Stops the member's unit as the gate's stopper does.
+    async fn halt(&self, limit: Duration) -> Halted {
+        let file = self.directory.path().join("agent.toml");
+        let agent = crate::common::test_gate::config_text("n1", "");
+        std::fs::write(&file, format!("{agent}\n{}", table(&self.directory))).expect("written");
+        let brake = Brake::of(&quorate_node::Config::load(&file).expect("it is valid"));
+        brake.manager().expect("its unit").halt(limit).await
+    }
+}
+
 /// A site whose dependency answers while the process of the file `pid` in its directory runs.
 async fn answering_site() -> Site {
     let site = site().await;
@@ -333,26 +344,17 @@ async fn a_unit_is_reported_stopped_only_once_it_has_no_process() {
     let site = site().await;
     site.unit.start();
     site.unit.denies.store(true, SeqCst);
-    let denied = site.adapter.roles().member.expect("its member").stop_member(SOON).await;
+    let denied = site.halt(SOON).await;
     assert!(matches!(denied, Halted::Unknown(_)), "{denied:?}");
     site.unit.denies.store(false, SeqCst);
     site.unit.stuck.store(true, SeqCst);
-    let queued = site
-        .adapter
-        .roles()
-        .member
-        .expect("its member")
-        .stop_member(Duration::from_millis(300))
-        .await;
+    let queued = site.halt(Duration::from_millis(300)).await;
     assert!(matches!(queued, Halted::Runs(_)), "{queued:?}");
     site.unit.stuck.store(false, SeqCst);
-    assert_eq!(
-        site.adapter.roles().member.expect("its member").stop_member(SOON).await,
-        Halted::Stopped
-    );
+    assert_eq!(site.halt(SOON).await, Halted::Stopped);
     let jobs = site.unit.jobs.load(SeqCst);
     // It may have been started by hand since: an inactive unit says nothing of that.
-    let inactive = site.adapter.roles().member.expect("its member").stop_member(SOON).await;
+    let inactive = site.halt(SOON).await;
     assert!(matches!(inactive, Halted::Ended(_)), "{inactive:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), jobs, "what has stopped is not stopped again");
 }
@@ -362,10 +364,7 @@ async fn a_unit_is_stopped_although_its_manager_takes_seconds_to_answer() {
     let site = site().await;
     site.unit.start();
     site.unit.permits_in.store(4_000, SeqCst);
-    assert_eq!(
-        site.adapter.roles().member.expect("its member").stop_member(Duration::from_secs(60)).await,
-        Halted::Stopped
-    );
+    assert_eq!(site.halt(Duration::from_secs(60)).await, Halted::Stopped);
 }
 
 #[tokio::test]
@@ -402,6 +401,33 @@ async fn a_planned_restart_replaces_a_unit_that_works() {
     assert_eq!(site.adapter.verify(&prepared, SOON).await.effect, Effect::Effective);
     assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::AlreadyApplied);
     assert_eq!(site.unit.jobs.load(SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_service_that_answers_beside_its_stopped_unit_gets_no_second_process() {
+    let site = answering_site().await;
+    let pid = std::process::id().to_string();
+    std::fs::write(site.directory.path().join("pid"), pid).expect("a pid file");
+    let prepared = prepare(&*site.adapter, Kind::RestartDependency, TARGET).await;
+    assert_eq!(prepared.unmet().map(|unmet| unmet.held), Some(ConditionResult::Unknown));
+    let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+    assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
+    assert_eq!(site.unit.jobs.load(SeqCst), 0);
+}
+
+#[tokio::test]
+async fn a_unit_that_stays_down_is_harmed_only_if_it_worked() {
+    let (working, hung) = (site().await, answering_site().await);
+    for (site, action, effect) in [
+        (working, crate::supervise::planned(), Effect::Harmful),
+        (hung, action(Kind::RestartDependency, TARGET), Effect::Ineffective),
+    ] {
+        site.unit.start();
+        let prepared = try_prepare(&*site.adapter, &action).await.expect("prepared");
+        site.unit.active.store(false, SeqCst);
+        let verdict = site.adapter.verify(&prepared, SOON).await;
+        assert_eq!(verdict.effect, effect, "{verdict:?}");
+    }
 }
 
 /// A queued job, and `active` at every look: the naive answers.
@@ -554,10 +580,6 @@ async fn etcd_whose_exec_start_has_no_gate_is_not_stopped() {
     assert_eq!(site.unit.jobs.load(SeqCst), 0);
     // It can still be stopped for a signed stop.
     let config = quorate_node::Config::load(&gate.directory.path().join("agent.toml"));
-    let adapters = config.expect("it is valid").adapters(&gate.permits).expect("its adapters");
-    let restarter = adapters.of(Kind::Restart).expect("systemd's");
-    assert_eq!(
-        restarter.roles().member.expect("its member").stop_member(SOON).await,
-        Halted::Stopped
-    );
+    let brake = Brake::of(&config.expect("it is valid"));
+    assert_eq!(brake.manager().expect("its unit").halt(SOON).await, Halted::Stopped);
 }

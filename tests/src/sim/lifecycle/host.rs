@@ -18,7 +18,7 @@ use quorate_node::execute::work::Worker;
 use quorate_node::execute::{Deadlines, Executor, nonce_under, work};
 use quorate_node::gate;
 use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
-use quorate_node::gate::stopper::{Brake, Means, Stopper};
+use quorate_node::gate::stopper::{Brake, Stopper};
 use quorate_node::gate::{Gate, GateState, Refusal, Start};
 use quorate_node::host::Boot;
 use quorate_node::host::clock::Clock;
@@ -68,7 +68,7 @@ async fn run(world: Rc<World>, host: Rc<Host>) -> turmoil::Result {
     let link = Link::new(party.client.clone());
     tokio::spawn(link.clone().follow_charter(view.clone()));
     let (adapter, requests) = System::new();
-    let adapter: Arc<dyn Adapter> = Arc::new(adapter);
+    let adapter = Arc::new(adapter);
     let signer = Arc::new(world.signer(host.member, host.key.get()));
     let identity = HostIdentity::new(&folder, signer.vkey().clone(), &host.pin.borrow().statement);
     let (limit, permits) = (Duration::from_secs(5), Permits::default());
@@ -78,7 +78,7 @@ async fn run(world: Rc<World>, host: Rc<Host>) -> turmoil::Result {
         signer,
         nonce: nonce_under(host.name.as_bytes(), party.nonce()),
         journal: journal.clone(),
-        adapters: Adapters::none().with(Arc::clone(&adapter)),
+        adapters: Adapters::none().with(Arc::clone(&adapter) as Arc<dyn Adapter>),
         quorum: Arc::new(link.clone()),
         view: view.clone(),
         clock,
@@ -121,7 +121,7 @@ fn trust(host: &Host, journal: &Journal) -> turmoil::Result<Trust> {
 fn stopper_and_monitor(
     host: &Host,
     executor: &Executor,
-    adapter: Arc<dyn Adapter>,
+    system: Arc<System>,
 ) -> (Stopper, Monitor) {
     let member = || host.member.parse().expect("a member");
     let ((says, standstill), (tells, told)) =
@@ -129,7 +129,7 @@ fn stopper_and_monitor(
     let stopper = Stopper {
         cluster: cluster(),
         member: member(),
-        brake: Brake::new(member(), Means::Adapter(adapter), None),
+        brake: Brake::new(member(), None, None).with_manager(system),
         data_dir: host.agent_folder(),
         journal: executor.journal.clone(),
         standstill: says,

@@ -1,6 +1,7 @@
 //! The guarded system's adapter. It does what it is told, so only Quorate prevents a second writer.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -11,13 +12,12 @@ use quorate_attest::history::Readmitted;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::Plan;
-use quorate_node::action::role::{MemberControl, Roles};
 use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
     Permits, Precondition, PrepareRefused, Prepared,
 };
-use quorate_node::gate::stopper::Halted;
+use quorate_node::gate::stopper::{Halted, Stoppable};
 use quorate_node::gate::{Means, Start};
 use quorate_node::host::Place;
 use tokio::sync::{mpsc, oneshot};
@@ -99,10 +99,6 @@ impl Adapter for System {
         let has_worked = self.has_worked.load(Ordering::Relaxed);
         let effect = if has_worked { Effect::Effective } else { Effect::Ineffective };
         MeasuredEffect { effect, after: witness("after"), difference: "as executed".into() }
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles { member: Some(self), ..Roles::default() }
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
@@ -199,15 +195,8 @@ fn start_alone(world: &World, host: &Host, permits: &Permits, token: FencingToke
     Ok(())
 }
 
-#[async_trait]
-impl MemberControl for System {
-    fn note_answer(&self) {}
-
-    async fn is_starting(&self) -> bool {
-        false
-    }
-
-    async fn stop_member(&self, _: Duration) -> Halted {
-        self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped)
+impl Stoppable for System {
+    fn halt(&self, _: Duration) -> Pin<Box<dyn Future<Output = Halted> + Send + '_>> {
+        Box::pin(async { self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped) })
     }
 }
