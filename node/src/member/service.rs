@@ -122,22 +122,24 @@ impl Manager {
         match self {
             // Even a unit without a process passes a stop on to the units that are part of it.
             Self::Unit(unit) => unit.stop(grace, STOP).await.unwrap_or_else(Halted::Runs),
-            Self::Process(_) | Self::Commands(_) => self.halt(grace).await,
+            Self::Process(supervisor) => Box::pin(halt_process(supervisor, grace)).await,
+            Self::Commands(_) => self.halt(grace).await,
         }
     }
 }
 
 /// What the gate's stopper needs of a service manager. The simulator has a fake one.
 pub trait Stoppable: Send + Sync {
-    /// Ends the member's processes within about `limit`, and does nothing if there are none. The result is
-    /// [`Halted::Stopped`] only if the member was seen to run and to end.
+    /// Ends the member's processes, and does nothing if there are none. Another program gets about `limit`
+    /// for that. The result is [`Halted::Stopped`] only if the member was seen to run and to end.
     fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted>;
 }
 
 impl Stoppable for Manager {
     fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted> {
         match self {
-            Self::Process(supervisor) => Box::pin(halt_process(supervisor, limit)),
+            // It may save its data as it stops, so it gets all of `stop_grace_ms`.
+            Self::Process(supervisor) => Box::pin(halt_process(supervisor, Duration::MAX)),
             Self::Unit(unit) => Box::pin(unit.halt(limit)),
             Self::Commands(commands) => Box::pin(commands.halt(limit)),
         }

@@ -252,6 +252,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_process_gets_its_whole_grace_to_save_its_data() {
+        let base = tempfile::tempdir().unwrap();
+        let script = "trap 'sleep 1; : > saved; exit' TERM; : > ready; while :; do sleep 1; done";
+        let config = ProcessConfig {
+            command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
+            directory: Some(base.path().to_owned()),
+            stop_grace_ms: 600_000,
+            ..supervisor(base.path()).config().clone()
+        };
+        let supervisor = Supervisor::new(config, "demo/n5");
+        supervisor.start().await.unwrap();
+        while !base.path().join("ready").exists() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        let brake = brake(Some(supervisor), None);
+        assert_eq!(brake.manager().unwrap().halt(Duration::ZERO).await, Halted::Stopped);
+        assert!(base.path().join("saved").exists(), "it was killed");
+    }
+
+    #[tokio::test]
     async fn a_process_that_cannot_be_found_is_not_confirmed_stopped() {
         let base = tempfile::tempdir().unwrap();
         let wrong_pid_files = [None, Some("4194999\n"), Some("garbage"), Some("4194999 7\n")];
