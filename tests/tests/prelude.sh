@@ -225,6 +225,16 @@ follows_the_log() {
     eventually grep -aqF "$(grep '^previous ' same.charter)" "$1/data/gate.state"
 }
 
+# Applies the sed script $1 to the body of each state file that follows, and renews its checksum.
+edit_state() {
+    local file body
+    for file in "${@:2}"; do
+        body=$(tail -n +3 "$file" | sed "$1")
+        printf '%s\n' "$(head -n 1 "$file")" "sha256:$(sha256sum <<< "$body" | cut -d ' ' -f 1)" "$body" > edited.state
+        cat edited.state > "$file"
+    done
+}
+
 # Fails if a file holds a private key.
 is_public() { ! grep -q 'PRIVATE KEY' "$@"; }
 

@@ -1,25 +1,29 @@
 //! The file `floor.head`: the newest head that this coordinator has served during a declaration.
 //!
 //! A survivor that skips its wait relies on this coordinator never serving a smaller one to a host that
-//! boots (*one-writer*). The file holds the line `quorate-head-floor/v1`, a SHA-256 digest, and the
-//! cosigned head that has this digest.
+//! boots (*one-writer*).
 
 use std::{
     io,
     path::{Path, PathBuf},
 };
 
-use quorate_attest::{checkpoint::Checkpoint, head::CosignedHead, id::Digest, mutant};
+use quorate_attest::{checkpoint::Checkpoint, head::CosignedHead, mutant};
 use quorate_platform::{
     blocking,
-    file::{self, Replace},
+    state_file::{Body, Forget, Format, Header},
 };
 
 /// The file, in the folder of cached heads.
 pub(super) const FILE: &str = "floor.head";
-const HEADER: &str = "quorate-head-floor/v1\n";
-/// The largest file that is read: 64 lines and a checkpoint are far below.
-const BYTES_MAX: u64 = 64 * 1024;
+/// An unusable file counts as none: it matters only within max-age of a declaration, and a recovery needs
+/// this coordinator. A damaged size that still parsed could keep it from ever serving a head.
+const FORMAT: Format<CosignedHead, Forget> = Format::new(
+    FILE,
+    Header::BinaryChecksum("quorate-head-floor", 1),
+    Body::Bytes(|head| Ok(head.to_bytes()), |note| CosignedHead::parse(note).ok()),
+    "keep dead hosts off until max-age after the last declaration, and delete the file",
+);
 
 /// The smallest head that a coordinator may serve.
 #[derive(Debug)]
@@ -29,21 +33,11 @@ pub struct HeadFloor {
 }
 
 impl HeadFloor {
-    /// Reads the floor in `folder`. An unusable file counts as none: it matters only within max-age of a
-    /// declaration, and a recovery needs this coordinator.
+    /// Reads the floor in `folder`.
     #[must_use]
     pub fn open(folder: &Path) -> Self {
         let path = folder.join(FILE);
-        let saved = read(&path).unwrap_or_else(|error| {
-            tracing::error!(
-                %error,
-                path = %path.display(),
-                "cannot read the head of the last declaration; keep dead hosts off until max-age \
-                 after that declaration, and delete the file"
-            );
-            None
-        });
-        Self { path, saved: saved.map(|head| head.checkpoint) }
+        Self { saved: read(&path).map(|head| head.checkpoint), path }
     }
 
     /// Returns whether a certified head may be served. If a survivor `may_rely` on it, it becomes the
@@ -55,12 +49,8 @@ impl HeadFloor {
         let Checkpoint { origin, size, .. } = &head.checkpoint;
         let floor = self.saved.as_ref().filter(|it| it.origin == *origin).map(|it| it.size);
         if may_rely && floor < Some(*size) && !mutant::is("served-head-is-not-saved") {
-            let note = head.to_bytes();
-            let mut bytes = HEADER.as_bytes().to_vec();
-            bytes.extend_from_slice(Digest::of(&note).as_bytes());
-            bytes.extend(note);
-            let path = self.path.clone();
-            blocking::run(move || file::replace(&path, &bytes, Replace::DURABLE)).await??;
+            let (file, floor) = (FORMAT.at(&self.path), head.clone());
+            blocking::run(move || file.write(&floor)).await??;
             self.saved = Some(head.checkpoint.clone());
         }
         Ok(floor <= Some(*size))
@@ -68,15 +58,8 @@ impl HeadFloor {
 }
 
 /// Reads the head in the file at `path`, if there is one.
-pub(super) fn read(path: &Path) -> io::Result<Option<CosignedHead>> {
-    let Some(bytes) = file::read_optional(path, BYTES_MAX)? else { return Ok(None) };
-    let foreign = || io::Error::other(format!("its first line is not `{}`", HEADER.trim_end()));
-    let rest = bytes.strip_prefix(HEADER.as_bytes()).ok_or_else(foreign)?;
-    // A damaged size that still parses could keep this coordinator from ever serving a head.
-    let parts = rest.split_first_chunk::<32>();
-    let whole = parts.filter(|(digest, note)| Digest::of(note).as_bytes() == *digest);
-    let (_, note) = whole.ok_or_else(|| io::Error::other("it is damaged"))?;
-    CosignedHead::parse(note).map(Some).map_err(|refused| io::Error::other(refused.to_string()))
+pub(super) fn read(path: &Path) -> Option<CosignedHead> {
+    FORMAT.at(path).read()
 }
 
 #[cfg(test)]
@@ -84,6 +67,7 @@ mod tests {
     use std::fs;
 
     use quorate_attest::number::TreeSize;
+    use quorate_world::state_file::assert_frozen;
 
     use super::*;
 
@@ -91,7 +75,7 @@ mod tests {
 
     /// Returns the frozen head with another size. The floor verifies no signature.
     fn head(size: u64) -> CosignedHead {
-        let mut head = CosignedHead::parse(&FROZEN[HEADER.len() + 32..]).unwrap();
+        let mut head = FORMAT.decode(FROZEN).unwrap();
         head.checkpoint.size = TreeSize::new(size).unwrap();
         head
     }
@@ -119,7 +103,7 @@ mod tests {
         let path = folder.path().join(FILE);
         assert!(HeadFloor::open(folder.path()).admit(&head(103), true).await.unwrap());
         assert_eq!(fs::read(&path).unwrap(), FROZEN);
-        assert_eq!(read(&path).unwrap(), Some(head(103)));
+        assert_eq!(assert_frozen(&FORMAT, FROZEN), head(103));
     }
 
     #[tokio::test]
@@ -128,16 +112,11 @@ mod tests {
         let path = folder.path().join(FILE);
         let mut larger = FROZEN.to_vec();
         larger[FROZEN.windows(5).position(|it| it == b"\n103\n").unwrap() + 1] = b'9';
-        let damaged = [
-            (&larger[..], "damaged"),
-            (&FROZEN[..HEADER.len() + 5], "damaged"),
-            (&b"quorate-head-floor/v9\n"[..], "quorate-head-floor/v1"),
-        ];
-        for (bytes, cause) in damaged {
+        for bytes in [&larger[..], &FROZEN[..27], &b"quorate-head-floor/v9\n"[..]] {
             fs::write(&path, bytes).unwrap();
-            assert!(read(&path).unwrap_err().to_string().contains(cause));
+            assert_eq!(read(&path), None);
             assert!(HeadFloor::open(folder.path()).admit(&head(7), true).await.unwrap());
-            assert_eq!(read(&path).unwrap(), Some(head(7)));
+            assert_eq!(read(&path), Some(head(7)));
         }
     }
 }

@@ -51,7 +51,7 @@ impl HeadCache {
             let path = entry?.path();
             if path.ends_with(floor::FILE) {
                 // `HeadFloor::open` reports an unusable file.
-                heads.extend(floor::read(&path).ok().flatten());
+                heads.extend(floor::read(&path));
                 continue;
             }
             let is_head = path.extension().is_some_and(|extension| extension == "head");

@@ -14,7 +14,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Assembler, CharterPart, LeafKind};
 use quorate_attest::signed::Signed;
-use quorate_platform::{blocking, pace};
+use quorate_platform::{blocking, pace, state_file::Header};
 use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -55,7 +55,7 @@ struct Index {
 
 impl LogIndex for Index {
     const FILE: &'static str = "catalog.index";
-    const HEADER: &'static [u8] = b"quorate-catalog/v1\n";
+    const HEADER: Header = Header::BinaryChecksum("quorate-catalog", 1);
 
     fn size(&self) -> u64 {
         self.size

@@ -1,37 +1,25 @@
 //! Files that hold signed notes of one kind, one after the other.
 
-use std::{io, path::Path};
-
 use quorate_attest::{signed::Signed, text::Statement};
-use quorate_platform::file::{self, Replace};
+use quorate_platform::state_file::{Body, Format, Header, Refuse};
 
-/// Reads the notes that follow `header`; none if there is no file. The signatures are not verified.
-pub(super) fn read<S: Statement>(
-    path: &Path,
-    header: &str,
-    bytes_max: u64,
-) -> io::Result<Vec<Signed<S>>> {
-    let Some(bytes) = file::read_optional(path, bytes_max)? else { return Ok(Vec::new()) };
-    let damaged = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    let text = String::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
-    let foreign = || damaged(format!("its first line is not `{}`", header.trim_end()));
+/// A file of notes. Damage is refused, so that the operators of a recovery learn that notes are missing.
+pub(super) type Notes<S> = Format<Vec<Signed<S>>, Refuse>;
+
+/// Declares such a file. It needs no checksum: the caller verifies each signature, and keeps the intact notes.
+pub(super) const fn format<S: Statement>(name: &'static str, header: Header) -> Notes<S> {
+    let body =
+        Body::Bytes(|notes: &Vec<_>| Ok(notes.iter().flat_map(Signed::to_bytes).collect()), parse);
+    Format::new(name, header, body, "the coordinator replaces it with the notes of live agents")
+}
+
+fn parse<S: Statement>(bytes: &[u8]) -> Option<Vec<Signed<S>>> {
     let mut notes: Vec<String> = Vec::new();
-    for line in text.strip_prefix(header).ok_or_else(foreign)?.split_inclusive('\n') {
+    for line in str::from_utf8(bytes).ok()?.split_inclusive('\n') {
         match notes.last_mut() {
             Some(note) if line.trim_end() != S::FIRST_LINE => note.push_str(line),
             Some(_) | None => notes.push(line.to_owned()),
         }
     }
-    let parse = |note: &String| Signed::parse(note.as_bytes());
-    notes.iter().map(|note| parse(note).map_err(|error| damaged(error.to_string()))).collect()
-}
-
-/// Replaces the file durably.
-pub(super) fn write<'a, S: Statement + 'a>(
-    path: &Path,
-    header: &str,
-    notes: impl IntoIterator<Item = &'a Signed<S>>,
-) -> io::Result<()> {
-    let notes = notes.into_iter().flat_map(Signed::to_bytes);
-    file::replace(path, &header.bytes().chain(notes).collect::<Vec<u8>>(), Replace::DURABLE)
+    notes.iter().map(|note| Signed::parse(note.as_bytes()).ok()).collect()
 }

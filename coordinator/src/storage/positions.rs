@@ -7,17 +7,18 @@
 use std::{collections::BTreeMap, io, path::Path};
 
 use quorate_attest::{position::Position, signed::Signed};
+use quorate_platform::state_file::Header;
 
-use super::notes;
+use super::notes::{self, Notes};
 
 /// The file's name in the data directory.
 pub const FILE: &str = "positions";
-/// The largest file that is read: room for more than 30,000 agents.
-const BYTES_MAX: u64 = 16 << 20;
+/// It has room for more than 30,000 agents.
+const POSITIONS: Notes<Position> = notes::format(FILE, Header::None).up_to(16 << 20);
 
 /// Reads the saved positions; none if there is no file. The signatures are not verified.
 pub fn read(data_dir: &Path) -> io::Result<Vec<Signed<Position>>> {
-    notes::read(&data_dir.join(FILE), "", BYTES_MAX)
+    POSITIONS.inside(data_dir).read().map(Option::unwrap_or_default)
 }
 
 /// Adds `newest` to the file. Agents that this process has not heard from keep their saved position.
@@ -26,13 +27,10 @@ pub(crate) fn save(data_dir: &Path, newest: &[Signed<Position>]) -> io::Result<(
     let saved = read(data_dir).unwrap_or_default();
     let all = saved.iter().chain(newest).map(|signed| (&signed.statement.agent, signed));
     let of_agent: BTreeMap<_, _> = all.collect();
-    notes::write(&data_dir.join(FILE), "", of_agent.into_values())
+    POSITIONS.inside(data_dir).write(&of_agent.into_values().cloned().collect())
 }
 
 /// Removes the file, whose positions go out of date once the quorum is back.
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
-    match std::fs::remove_file(data_dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    }
+    POSITIONS.inside(data_dir).remove()
 }

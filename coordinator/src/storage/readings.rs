@@ -9,32 +9,33 @@ use quorate_attest::{
     reading::{ReadingNote, data::DataNote},
     signed::Signed,
 };
+use quorate_platform::state_file::Header;
 
-use super::notes;
+use super::notes::{self, Notes};
 
-const FILE: &str = "readings";
-const HEADER: &str = "quorate-readings/v1\n";
-const MARKS_FILE: &str = "marks";
-const MARKS_HEADER: &str = "quorate-marks/v1\n";
 /// The largest file that is read: room for more than 4,000 of the longest notes.
 const BYTES_MAX: u64 = 64 << 20;
+const READINGS: Notes<ReadingNote> =
+    notes::format("readings", Header::Unchecked("quorate-readings", 1)).up_to(BYTES_MAX);
+const MARKS: Notes<DataNote> =
+    notes::format("marks", Header::Unchecked("quorate-marks", 1)).up_to(BYTES_MAX);
 
 /// Reads the saved readings; none if there is no file. The signatures are not verified.
 pub fn read(data_dir: &Path) -> io::Result<Vec<Signed<ReadingNote>>> {
-    notes::read(&data_dir.join(FILE), HEADER, BYTES_MAX)
+    READINGS.inside(data_dir).read().map(Option::unwrap_or_default)
 }
 
 /// Replaces the saved readings.
-pub(crate) fn save(data_dir: &Path, all: &[Signed<ReadingNote>]) -> io::Result<()> {
-    notes::write(&data_dir.join(FILE), HEADER, all)
+pub(crate) fn save(data_dir: &Path, all: &Vec<Signed<ReadingNote>>) -> io::Result<()> {
+    READINGS.inside(data_dir).write(all)
 }
 
 /// Reads the saved marks; none if there is no file. The signatures are not verified.
 pub fn read_data(data_dir: &Path) -> io::Result<Vec<Signed<DataNote>>> {
-    notes::read(&data_dir.join(MARKS_FILE), MARKS_HEADER, BYTES_MAX)
+    MARKS.inside(data_dir).read().map(Option::unwrap_or_default)
 }
 
 /// Replaces the saved marks.
-pub(crate) fn save_data(data_dir: &Path, all: &[Signed<DataNote>]) -> io::Result<()> {
-    notes::write(&data_dir.join(MARKS_FILE), MARKS_HEADER, all)
+pub(crate) fn save_data(data_dir: &Path, all: &Vec<Signed<DataNote>>) -> io::Result<()> {
+    MARKS.inside(data_dir).write(all)
 }

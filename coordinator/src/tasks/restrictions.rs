@@ -18,7 +18,7 @@ use quorate_attest::{
     shell,
     signed::Signed,
 };
-use quorate_platform::{blocking, pace};
+use quorate_platform::{blocking, pace, state_file::Header};
 use quorate_store::LeavesView;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -270,7 +270,7 @@ struct State {
 
 impl LogIndex for State {
     const FILE: &'static str = "restrictions.index";
-    const HEADER: &'static [u8] = b"quorate-restrictions/v1\n";
+    const HEADER: Header = Header::BinaryChecksum("quorate-restrictions", 1);
 
     fn size(&self) -> u64 {
         self.size
@@ -397,16 +397,17 @@ async fn follow(handle: &Handle, tell: &watch::Sender<State>) -> Option<()> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
-    use crate::storage::catalog::saved::{decode, encode};
+    use crate::storage::catalog::saved::format;
 
     const FROZEN: &[u8] =
         include_bytes!("../../../tests/fixtures/saved-state-1/restrictions.index");
 
     #[test]
     fn the_frozen_file_is_read_and_written_the_same() {
-        let (head, state) = decode::<State>(FROZEN).unwrap();
-        assert_eq!(encode(head, &state).unwrap(), FROZEN);
+        let (_, state) = assert_frozen(&format::<State>(), FROZEN);
         assert_eq!(state.clusters["east"].action.as_ref().unwrap().number, 9);
         let restrictions = Restrictions { state: watch::channel(state).1 };
         let listed = restrictions.of(&"east".parse().unwrap(), LogTime::MIN);

@@ -175,7 +175,7 @@ async fn a_lost_members_reading_outlives_a_crash_and_a_forged_file_is_ignored() 
     stop_all(running).await;
 
     std::fs::write(data.join("readings"), text.replace("readings/v1", "readings/v9")).unwrap();
-    assert!(readings::read(&data).unwrap_err().to_string().contains("quorate-readings/v1"));
+    assert!(readings::read(&data).unwrap_err().to_string().contains("has format 9"));
     let running = site.start_all().await;
     assert_eq!(positions(&site).await, [None; 3]);
     stop_all(running).await;

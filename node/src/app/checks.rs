@@ -24,11 +24,10 @@ pub(super) fn data_directory(config: &Config) -> Result<(), AgentError> {
         return Ok(());
     }
     // The agent would replace the state of a newer program, and lose what only that file holds.
-    if let Err(unknown) = GateState::read_any(&GateState::path(directory))
-        && matches!(&unknown, NotKnown::Unreadable { source, .. }
-            if source.kind() == io::ErrorKind::Unsupported)
+    if let Err(NotKnown::Unreadable(why)) = GateState::read_any(&GateState::path(directory))
+        && why.kind() == io::ErrorKind::Unsupported
     {
-        return Err(refused(unknown));
+        return Err(refused(why));
     }
     let purpose = "the journal and the vote guard (data_dir)";
     durable::check_writable(directory).map_err(|why| unwritable(directory, purpose, &why))
@@ -45,7 +44,7 @@ pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<()
         let lock = held::lock_path(&config.data_dir);
         held::nobody_starts(&config.data_dir).map_err(|why| unwritable(&lock, "holds", &why))?;
     }
-    match used::read(&used::path(&config.data_dir)) {
+    match used::FILE.inside(&config.data_dir).read() {
         // A gate that runs as another user may keep the file to itself.
         Err(why) if why.kind() != io::ErrorKind::PermissionDenied => return Err(refused(why)),
         Ok(_) | Err(_) => {}

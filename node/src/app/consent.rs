@@ -12,7 +12,7 @@ use super::{AgentError, Running, halted_start};
 use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::consent::{AdoptedOperators, Rule};
+use crate::consent::{ADOPTED_OPERATORS, Rule};
 use crate::log::trust::View;
 
 /// Builds the agent's adapters, with its owner's settings and the operators that it has adopted.
@@ -22,9 +22,9 @@ pub(super) fn adapters(config: &Config, permits: &Permits) -> Result<Adapters, A
         Some(settings) => adapters.with_consent(settings),
         None => adapters,
     };
-    let file = AdoptedOperators::in_directory(&config.data_dir);
-    let adopted = file.read().map_err(|source| AgentError::Read { path: file.path, source })?;
-    if let Some(operators) = adopted {
+    if let Some(operators) =
+        ADOPTED_OPERATORS.inside(&config.data_dir).read().map_err(AgentError::State)?
+    {
         adapters.consent().restore(operators);
     }
     Ok(adapters)
@@ -39,8 +39,8 @@ impl Running {
         mut view: watch::Receiver<View>,
     ) {
         let (tls, consent) = (self.reloader.tls.clone(), self.reloader.adapters.consent().clone());
-        let (name, file) = (config.name.clone(), AdoptedOperators::in_directory(&config.data_dir));
-        let mut is_kept = file.path.exists();
+        let (name, data_dir) = (config.name.clone(), config.data_dir.clone());
+        let mut is_kept = ADOPTED_OPERATORS.inside(&data_dir).path().exists();
         consent.follow(pinned, &name);
         let following = async move {
             let mut followed = None;
@@ -52,12 +52,12 @@ impl Running {
                     consent.follow(log.charter(), &name);
                 }
                 if let Some(operators) = consent.adopted().filter(|_| !is_kept) {
-                    let (to, operators) = (file.clone(), operators.to_vec());
+                    let (to, operators) = (ADOPTED_OPERATORS.inside(&data_dir), operators.to_vec());
                     let written = blocking::run(move || to.write(&operators)).await;
                     match written.map_err(io::Error::other).and_then(|result| result) {
                         Ok(()) => is_kept = true,
                         Err(why) => {
-                            tracing::error!(path = %file.path.display(), %why, "cannot record this host's operators; trying again");
+                            tracing::error!(%why, "cannot record this host's operators; trying again");
                         }
                     }
                 }

@@ -90,6 +90,9 @@ use crate::telemetry::Readings;
 pub enum AgentError {
     #[error("cannot read {path}: {source}")]
     Read { path: PathBuf, source: std::io::Error },
+    /// A state file cannot be used. The error names it.
+    #[error(transparent)]
+    State(std::io::Error),
     #[error(
         "cannot rewrite an earlier release's files in {path}: {source}; check its owner and free space"
     )]

@@ -44,8 +44,7 @@ impl OfflineTasks {
         identity: HostIdentity,
     ) -> Result<Self, AgentError> {
         let statements = Statements::new(&config.data_dir);
-        let path = config.data_dir.clone();
-        statements.restart().map_err(|source| AgentError::Read { path, source })?;
+        statements.restart().map_err(AgentError::State)?;
         let table = config.peer_statements.as_ref();
         let wait = Wait::new(config.name.clone(), charter, &config.data_dir);
         wait.set_listed(identity.standing(view.history()).is_current());

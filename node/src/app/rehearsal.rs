@@ -9,7 +9,6 @@ use std::net::ToSocketAddrs as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -99,7 +98,7 @@ async fn run(mut config: Config) -> Result<Value, String> {
     }
     let gate = Gate::of(&config, Clock::system()).map_err(text)?;
     let adapters = config.adapters(&Permits::default()).map_err(text)?;
-    let view = gate.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+    let view = gate.view();
     adapters.agent().attach(watch::channel(view).1, &config.data_dir);
     let kind = recovery::kind_of(&adapters);
     let adapter = adapters.of(kind).map_err(|_| NO_STEPS)?;

@@ -134,9 +134,7 @@ pub(super) fn kept_trust(
         Some(pinned) => Trust::restart(anchor, pinned).map_err(Box::new)?,
         None => match GateState::read_any(&GateState::path(&config.data_dir)) {
             Ok(former) => Trust::new(anchor).remembering(&former.pinned),
-            Err(NotKnown::Unreadable { path, source }) => {
-                return Err(AgentError::Read { path, source });
-            }
+            Err(NotKnown::Unreadable(why)) => return Err(AgentError::State(why)),
             Err(NotKnown::Missing { .. }) => Trust::new(anchor),
             Err(why) => {
                 tracing::error!(%why, "cannot read what the former journal had verified");

@@ -17,7 +17,7 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Vote, VoteChoice};
 use thiserror::Error;
 
-pub(crate) use self::adopted::AdoptedOperators;
+pub(crate) use self::adopted::ADOPTED_OPERATORS;
 pub(crate) use self::host::{HostConsent, decision_of};
 
 /// The condition under which a host executes a kind.

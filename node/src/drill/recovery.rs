@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
 use serde::{Deserialize, Serialize};
@@ -19,12 +20,15 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::disk_identity::{entries, resolved};
-use crate::host::durable;
 use crate::host::launch::Launch;
 use crate::member::service::{MANAGERS, Manager, Service};
 
-const FILE: &str = "rehearsal.state";
-const FIRST_LINE: &str = "quorate-rehearsal-state/v1\n";
+const FILE: Format<Record, Forget> = Format::new(
+    "rehearsal.state",
+    Header::Checked("quorate-rehearsal-state", 2..=2),
+    Body::JSON,
+    "run `quorate drill recovery` again",
+);
 /// The drop-ins that give an installed agent its rights.
 const DROP_INS: &str = "/etc/systemd/system/quorate-agent.service.d";
 pub(crate) const NO_STEPS: &str = "this agent's adapter has no recovery that can run on a copy";
@@ -62,15 +66,6 @@ struct Record {
 }
 
 impl Record {
-    /// A damaged record proves as little as a missing one, and has the same cure.
-    fn read(path: &Path) -> Option<Self> {
-        Self::parse(&file::read_text(path, file::TEXT_BYTES_MAX).ok()?)
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        serde_json::from_str(text.strip_prefix(FIRST_LINE)?).ok()
-    }
-
     fn check(&self, name: &str, command: &str, drill: &str) -> HostCheck {
         let time = &self.time;
         let file = self.files.iter().find(|(path, was)| fingerprint(path) != **was);
@@ -151,8 +146,8 @@ pub(crate) async fn record(
     outcome: Outcome,
     mut files: BTreeSet<PathBuf>,
 ) -> Result<(), String> {
-    let path = config.data_dir.join(FILE);
-    let has_failed = Record::read(&path).is_some_and(|it| matches!(it.outcome, Outcome::Failed(_)));
+    let stored = FILE.inside(&config.data_dir);
+    let has_failed = stored.read().is_some_and(|it| matches!(it.outcome, Outcome::Failed(_)));
     if has_failed && matches!(outcome, Outcome::NotTried(_)) {
         return Ok(());
     }
@@ -171,9 +166,7 @@ pub(crate) async fn record(
         command: digest_of(&manager, &launch),
         files: files.iter().map(|path| (path.clone(), fingerprint(path))).collect(),
     };
-    let json = serde_json::to_string(&record).map_err(|why| why.to_string())?;
-    durable::replace(&path, format!("{FIRST_LINE}{json}\n").as_bytes())
-        .map_err(|why| format!("cannot write {}: {why}", path.display()))
+    stored.write(&record).map_err(|why| why.to_string())
 }
 
 /// Reports the last rehearsal to `quorate doctor`.
@@ -186,12 +179,12 @@ pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
             return HostCheck::not_tried(name, &why, fix);
         }
     };
-    let (path, settings) = (config.data_dir.join(FILE), config.file.clone());
+    let (stored, settings) = (FILE.inside(&config.data_dir), config.file.clone());
     let checked = blocking::run(move || {
         let drill =
             shell::quorate("drill recovery").option("--config", resolved(&settings).display());
         let drill = format!("run `sudo {drill}` on that host");
-        match Record::read(&path) {
+        match stored.read() {
             Some(record) => record.check(name, &command, &drill),
             None => HostCheck::not_tried(name, "no recovery was rehearsed on this host", drill),
         }
@@ -204,14 +197,19 @@ pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
 #[cfg(test)]
 mod tests {
     use quorate_proto::pb::v1::HostCheckResult;
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
 
     use super::*;
 
     #[test]
     fn the_frozen_rehearsal_counts_until_a_setting_changes() {
-        let frozen = include_str!("../../tests/fixtures/rehearsal-state-1/rehearsal.state");
-        let mut record = Record::parse(frozen).unwrap();
-        assert_eq!(format!("{FIRST_LINE}{}\n", serde_json::to_string(&record).unwrap()), frozen);
+        let frozen = include_bytes!("../../tests/fixtures/state-files/rehearsal-state-v2");
+        let mut record = assert_frozen(&FILE, frozen);
+        assert_upgrades(
+            &FILE,
+            include_bytes!("../../tests/fixtures/rehearsal-state-1/rehearsal.state"),
+            frozen,
+        );
         assert!(
             record.check("failover", "other", "").fact.contains("the start command has changed")
         );

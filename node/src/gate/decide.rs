@@ -154,13 +154,13 @@ impl Gate {
     /// The member may start only if the status is open and [`Self::decide`] allows it.
     #[must_use]
     pub fn check_hosts(&self) -> WaitStatus {
-        let known = self.known(LogTime::MAX).ok();
-        let history = known.as_ref().and_then(|known| known.view.history());
+        let view = self.view();
+        let history = view.history();
         // No confirmation would help, and `decide` says why.
         if self.standing(history).is_ok_and(|it| it == KeyStanding::Replaced) {
             return WaitStatus::NotShared;
         }
-        let charter = history.map_or(&self.charter.statement, |history| history.charter());
+        let charter = self.charter_in(&view);
         super::hosts::check(&self.who.agent, charter, &self.data_dir, self.other_hosts.as_ref())
     }
 
@@ -174,7 +174,7 @@ impl Gate {
     #[must_use]
     pub fn is_barred(&self) -> bool {
         let Who { cluster, member, .. } = &self.who;
-        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        let view = self.view();
         held::read(&self.data_dir).is_ok_and(|file| file != HeldFile::None)
             || self.isolation(&view).is_some()
             || view.history().is_some_and(|log| log.tombstoned(cluster).contains(member))
@@ -200,37 +200,41 @@ impl Gate {
     /// # Errors
     /// [`Refusal::Loss`].
     pub fn check_start_loss(&self) -> Result<(), Refusal> {
-        self.start_loses_nothing(true)
+        self.start_loses_nothing(true, || self.newest_charter())
     }
 
     /// An agent that has not answered is not awaited a second time.
-    fn start_loses_nothing(&self, has_agent: bool) -> Result<(), Refusal> {
+    fn start_loses_nothing(
+        &self,
+        has_agent: bool,
+        charter: impl FnOnce() -> Charter,
+    ) -> Result<(), Refusal> {
         let refused = |why| Refusal::Loss { member: self.who.member.clone(), why: Box::new(why) };
         let (asked, now) = ((Touch::Start, has_agent), self.clock.now());
-        loss::check(&self.config, asked, || self.newest_charter(), now).map_err(refused)
+        loss::check(&self.config, asked, charter, now).map_err(refused)
     }
 
     /// Returns the newest charter that this host has verified.
     #[must_use]
     pub fn newest_charter(&self) -> Charter {
-        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
-        view.history().map_or(&self.charter.statement, History::charter).clone()
+        self.charter_in(&self.view()).clone()
+    }
+
+    fn charter_in<'a>(&'a self, view: &'a View) -> &'a Charter {
+        view.history().map_or(&self.charter.statement, History::charter)
     }
 
     /// Returns whether a decision holds the cluster's slot, by the state that the agent last wrote.
     #[must_use]
     pub fn is_slot_taken(&self) -> bool {
-        let known = self.known(LogTime::MAX).ok();
-        let history = known.as_ref().and_then(|known| known.view.history());
-        history.and_then(|log| log.cluster(&self.who.cluster)?.slot()).is_some()
+        self.view().history().and_then(|log| log.cluster(&self.who.cluster)?.slot()).is_some()
     }
 
     /// Returns the kind of the first or cold start that holds the cluster's slot, by the state that the
     /// agent last wrote.
     #[must_use]
     pub fn start_kind(&self) -> Option<StartKind> {
-        let known = self.known(LogTime::MAX).ok()?;
-        Some(known.view.history()?.start_under_way(&self.who.cluster)?.kind)
+        Some(self.view().history()?.start_under_way(&self.who.cluster)?.kind)
     }
 
     /// Returns the part of the agent's system file in this start, if it has one.
@@ -241,13 +245,12 @@ impl Gate {
         if !config.adapter.contains_key(system_file::NAME) {
             return Ok(None);
         }
-        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
-        let charter = view.history().map_or(&self.charter.statement, History::charter);
+        let view = self.view();
         FileStart::new(
             &config.adapter[system_file::NAME],
             (&config.cluster, &config.member),
             (&config.file, &config.data_dir),
-            (&config.gate, charter),
+            (&config.gate, self.charter_in(&view)),
         )
         .map(|start| Some(start.knowing(view.history())))
     }
@@ -316,8 +319,11 @@ impl Gate {
         place.check_whole().map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
         let has_agent = asked.is_ok();
-        let judged = self.judged(&place, now, has_agent);
-        let (view, warning, outdated) = judged.map_err(|why| self.explained(why))?;
+        // Every rule judges this one state, which the agent has renewed before its answer.
+        let known = self.known(LogTime::MAX);
+        let stored = known.as_ref().map(|known| known.view.clone()).unwrap_or_default();
+        let judged = self.judged(known, &place, now, has_agent);
+        let (view, warning, outdated) = judged.map_err(|why| self.explained(why, &stored))?;
         let standing = self.standing(view.history())?;
         if standing == KeyStanding::Replaced {
             return Err(Refusal::Replaced { member: self.who.member.clone() });
@@ -372,8 +378,9 @@ impl Gate {
             if report.needs_opening {
                 return Ok(None);
             }
+            // The report may be newer than the state, so the slot is looked up again.
             warnings.extend(self.disk.judge(report, disk, || self.is_slot_taken())?);
-            self.start_loses_nothing(has_agent)?;
+            self.start_loses_nothing(has_agent, || self.charter_in(&stored).clone())?;
         }
         match place.mark(readmission) {
             Ok(()) => {}
@@ -412,32 +419,35 @@ impl Gate {
     /// statements or a permit can lift.
     fn judged(
         &self,
+        known: Result<Known, NotKnown>,
         place: &Place,
         now: LogTime,
         has_agent: bool,
     ) -> Result<(View, Option<Refusal>, Option<LiftableRefusal>), Refusal> {
+        let mut known = match known {
+            Ok(known) => known,
+            Err(why) => return Ok((View::default(), self.judge(Err(why), place, now)?, None)),
+        };
         // A failover does not wait for cached heads to expire, so a member that can be fenced starts
         // only on what its running agent has heard.
         let is_current =
             has_agent || !self.config.is_fenceable() || mutant::is("fenced-gate-trusts-cache");
-        let (known, judged) = match self.known(now) {
-            Ok(mut known) => {
-                known.is_heard &= is_current;
-                let judged = self.judge(Ok(&known), place, now);
-                (Some(known), judged)
+        let cause = if let Err(ahead) = known.check_dates(now) {
+            match self.judge(Err(ahead), place, now) {
+                Ok(warning) => return Ok((View::default(), warning, None)),
+                Err(cause) => cause,
             }
-            Err(unknown) => (None, self.judge(Err(unknown), place, now)),
+        } else {
+            known.is_heard &= is_current;
+            match self.judge(Ok(&known), place, now) {
+                Ok(warning) => return Ok((known.view, warning, None)),
+                Err(cause) => cause,
+            }
         };
-        let cause = match judged {
-            Ok(warning) => return Ok((known.map(|it| it.view).unwrap_or_default(), warning, None)),
-            Err(cause) => cause,
-        };
+        if !known.view.history().is_some_and(|log| log.charter().is_v2()) {
+            return Err(cause);
+        }
         // Statements and permits do not depend on the wall clock, which may be behind after a boot.
-        let is_behind =
-            matches!(cause, Refusal::NothingKnown { source: NotKnown::Future { .. }, .. });
-        let known = if is_behind { self.known(LogTime::MAX).ok() } else { known };
-        let is_v2 = |known: &Known| known.view.history().is_some_and(|log| log.charter().is_v2());
-        let Some(known) = known.filter(is_v2) else { return Err(cause) };
         match self.judge(Ok(&known), place, LogTime::MAX) {
             Err(Refusal::Stale { .. }) => {
                 let outdated = LiftableRefusal { cause, is_heard: known.is_heard };
@@ -509,13 +519,12 @@ impl Gate {
         }
     }
 
-    fn explained(&self, refused: Refusal) -> Refusal {
-        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+    fn explained(&self, refused: Refusal, view: &View) -> Refusal {
         // The way back of a dead or isolated member does not lead through its former host.
         if self.standing(view.history()).is_ok_and(|it| it == KeyStanding::Replaced) {
             return Refusal::Replaced { member: self.who.member.clone() };
         }
-        unsettled::explain(&self.who, &view, refused)
+        unsettled::explain(&self.who, view, refused)
     }
 
     /// Refuses a survivor that was left behind until a declaration has started it. Its disk may hold a
@@ -526,7 +535,7 @@ impl Gate {
         let Some(token) = awaited.filter(|_| !mutant::is("second-choice-starts-normally")) else {
             return Ok(());
         };
-        let used = used::read(&used::path(&self.data_dir));
+        let used = used::FILE.inside(&self.data_dir).read();
         if used.map_err(|source| AloneRefused::Unreadable { source })? >= Some(token) {
             return Ok(());
         }
@@ -568,7 +577,7 @@ impl Gate {
     /// Lists the member's former hosts on which it may still run, by the state that its agent last wrote.
     #[must_use]
     pub fn former_hosts(&self) -> Vec<FormerHost> {
-        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        let view = self.view();
         let all = view.history().into_iter().flat_map(|log| log.former_hosts(&self.who.cluster));
         all.filter(|host| host.member == self.who.member).cloned().collect()
     }
@@ -576,7 +585,7 @@ impl Gate {
     /// Returns the decision that keeps the member isolated, by the state that its agent last wrote.
     #[must_use]
     pub fn isolated_by(&self) -> Option<DecisionNumber> {
-        self.isolation(&self.known(LogTime::MAX).ok()?.view)
+        self.isolation(&self.view())
     }
 
     fn isolation(&self, view: &View) -> Option<DecisionNumber> {
@@ -588,11 +597,16 @@ impl Gate {
         all.closed_by(cluster, member).filter(|_| !is_returning)
     }
 
+    /// Returns the log in the state that the agent last wrote, of any age. It is empty without one.
+    pub(crate) fn view(&self) -> View {
+        self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default()
+    }
+
     /// Reads and verifies the state that the agent wrote.
     pub(crate) fn known(&self, now: LogTime) -> Result<Known, NotKnown> {
         let path = GateState::path(&self.data_dir);
         let state = GateState::read(&path, &self.who.cluster, &self.who.member)?;
-        let era = MemberMemory::load(&self.data_dir).unwrap_or_default().known().era();
+        let era = MemberMemory::load(&self.data_dir).known().era();
         Ok(Known { era, ..state.verify(&path, Anchor::of(&self.charter), now)? })
     }
 
@@ -620,9 +634,9 @@ impl Gate {
         if !exists(program) {
             return Err(AloneRefused::NoProgram { program: program.display().to_string() });
         }
-        let path = used::path(&self.data_dir);
+        let file = used::FILE.inside(&self.data_dir);
         // A record that cannot be read may hold any token.
-        let used = used::read(&path).map_err(|source| AloneRefused::Unreadable { source })?;
+        let used = file.read().map_err(|source| AloneRefused::Unreadable { source })?;
         let token = judge_alone(&self.who, view, certificate, used, self.clock.now())?;
         let gone = |why: String| AloneRefused::Gone { token, why };
         match agent.take(token) {
@@ -645,7 +659,7 @@ impl Gate {
         // A crash from here on starts nothing: the permission is gone.
         Failpoint::PermissionTaken.reach();
         if !mutant::is("gate-forgets-its-use") {
-            used::write(&path, token).map_err(|source| AloneRefused::Record { token, source })?;
+            file.write(&token).map_err(|source| AloneRefused::Record { token, source })?;
         }
         Failpoint::PermissionUsed.reach();
         let now = self.clock.now();

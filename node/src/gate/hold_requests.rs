@@ -97,7 +97,7 @@ impl HoldRequests<'_> {
         });
         let hold = held.await??;
         if let Err(failure) = held::write(&holding.data_dir, &hold) {
-            return failed(format!("cannot write gate.held: {failure}"));
+            return failed(failure.to_string());
         }
         tracing::warn!(member = %hold.member, reason = %hold.reason.to_text(), "the member is held stopped");
         self.standing().await

@@ -163,7 +163,7 @@ pub(super) fn check(
     if may_have_agent && let Ok(answer) = ask_loss(&config.data_dir, touch) {
         return answer.map_or(Ok(()), Err);
     }
-    let memory = MemberMemory::load(&config.data_dir).unwrap_or_default();
+    let memory = MemberMemory::load(&config.data_dir);
     if touch == Touch::Start && memory.known().is_decided {
         return Ok(());
     }

@@ -4,28 +4,30 @@
 //! force, belong to the pinned charter's log, and have the root of the stored history. Facts that
 //! only the history holds, such as who is dead, are as safe as the journal in the same directory.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::charter::Version;
-use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
 use quorate_attest::reading::data::Era;
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Format, Header, Refuse};
 use thiserror::Error;
 
-use crate::host::{Boot, durable};
+use crate::host::Boot;
 use crate::journal::Pinned;
 use crate::log::trust::{Anchor, Testimony, Trust, TrustRefused, View};
 
-/// The start of the first line, which ends with the version of the history's layout. The digest of
-/// the rest is the second line.
-const HEADER: &str = "quorate-gate-state/v";
-/// The newest format that is read.
-const VERSION_MAX: u32 = Version::LATEST.number();
-/// The largest file that is written or read.
-const BYTES_MAX: u64 = 64 << 20;
+/// Its version is that of the history's layout.
+const FILE: Format<GateState, Refuse> = Format::new(
+    "gate.state",
+    Header::Checked("quorate-gate-state", 1..=Version::LATEST.number()),
+    Body::BORSH,
+    "restart its agent, which writes the file again",
+)
+.up_to(64 << 20);
 
 /// The contents of `gate.state`.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -54,10 +56,11 @@ pub enum NotKnown {
         /// The expected path.
         path: PathBuf,
     },
-    #[error("{path} cannot be read: {source}")]
-    Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{path} is empty or damaged; restart its agent, which writes the file again")]
-    Damaged { path: PathBuf },
+    /// It cannot be read, or a newer program wrote it.
+    #[error(transparent)]
+    Unreadable(io::Error),
+    #[error(transparent)]
+    Damaged(io::Error),
     /// It was written for another member.
     #[error("{path} belongs to {found}, not to {wanted}")]
     Other {
@@ -88,32 +91,36 @@ pub struct Known {
     pub era: Era,
 }
 
-/// Returns the format in the first line, if a newer program wrote the file.
-fn newer_version(bytes: &[u8]) -> Option<u32> {
-    let line = bytes.strip_prefix(HEADER.as_bytes())?.split(|byte| *byte == b'\n').next()?;
-    std::str::from_utf8(line).ok()?.parse().ok().filter(|version| *version > VERSION_MAX)
+impl Known {
+    /// Refuses a head that was cosigned after `now`.
+    pub(super) fn check_dates(&self, now: LogTime) -> Result<(), NotKnown> {
+        let Some((history, head)) = self.view.history().zip(self.view.head()) else {
+            return Ok(());
+        };
+        let mut latest = now.saturating_add(history.charter().skew).to_cosign_time();
+        if mutant::is("gate-believes-dates-ahead") {
+            latest = CosignTime::MAX;
+        }
+        let ahead = head.cosigned().iter().find(|(_, time)| **time > latest);
+        ahead.map_or(Ok(()), |(name, time)| {
+            Err(NotKnown::Future { name: name.clone(), time: *time })
+        })
+    }
 }
 
 impl GateState {
     /// Returns its path in an agent's data directory.
     #[must_use]
     pub fn path(data_dir: &Path) -> PathBuf {
-        data_dir.join("gate.state")
+        FILE.inside(data_dir).path().to_owned()
     }
 
     /// Writes it atomically and durably.
     ///
     /// # Errors
     /// The disk fails, or it exceeds the size limit for reading.
-    pub fn write(&self, path: &Path) -> std::io::Result<()> {
-        let body = borsh::to_vec(self)?;
-        let mut bytes = format!("{HEADER}{}\n", self.pinned.version()).into_bytes();
-        bytes.extend(format!("{}\n", Digest::of(&body)).as_bytes());
-        bytes.extend(body);
-        if bytes.len() as u64 > BYTES_MAX {
-            return Err(std::io::Error::other(format!("it has {} bytes", bytes.len())));
-        }
-        durable::replace(path, &bytes)
+    pub fn write(&self, path: &Path) -> io::Result<()> {
+        FILE.at(path).write_as(self.pinned.version().number(), self)
     }
 
     /// Leaves what a journal has `pinned` in the file at `path`, unless that holds as much. Call it
@@ -123,7 +130,7 @@ impl GateState {
         cluster: &ClusterId,
         member: &MemberId,
         pinned: &Pinned,
-    ) -> std::io::Result<()> {
+    ) -> io::Result<()> {
         let newest = |pinned: &Pinned| Testimony::of_stored(pinned).ok().map(|it| it.newest());
         let before = Self::read(path, cluster, member).ok();
         if before.as_ref().and_then(|state| newest(&state.pinned)) >= newest(pinned) {
@@ -149,27 +156,11 @@ impl GateState {
 
     /// Reads the state of any member as it was written.
     pub fn read_any(path: &Path) -> Result<Self, NotKnown> {
-        let file = || path.to_owned();
-        let bytes = file::read_optional(path, BYTES_MAX)
-            .map_err(|source| NotKnown::Unreadable { path: file(), source })?
-            .ok_or_else(|| NotKnown::Missing { path: file() })?;
-        if let Some(version) = newer_version(&bytes) {
-            let why = format!(
-                "it has format {version}, and this program reads up to {VERSION_MAX}; start the \
-                 version of quorate that wrote it"
-            );
-            let source = std::io::Error::new(std::io::ErrorKind::Unsupported, why);
-            return Err(NotKnown::Unreadable { path: file(), source });
+        match FILE.at(path).read() {
+            Ok(state) => state.ok_or_else(|| NotKnown::Missing { path: path.to_owned() }),
+            Err(why) if why.kind() == io::ErrorKind::InvalidData => Err(NotKnown::Damaged(why)),
+            Err(why) => Err(NotKnown::Unreadable(why)),
         }
-        let damaged = || NotKnown::Damaged { path: file() };
-        let after = |version| bytes.strip_prefix(format!("{HEADER}{version}\n").as_bytes());
-        let rest = (1..=VERSION_MAX).find_map(after).ok_or_else(damaged)?;
-        let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
-        let (digest, body) = (&rest[..end], &rest[end + 1..]);
-        if digest != Digest::of(body).to_string().as_bytes() {
-            return Err(damaged());
-        }
-        borsh::from_slice(body).map_err(|_| damaged())
     }
 
     /// Verifies it against the pinned charter, except for its age.
@@ -180,17 +171,9 @@ impl GateState {
         if let Some(heads) = self.alarm {
             trust = trust.alarmed(heads);
         }
-        let view = trust.view();
-        if let (Some(history), Some(head)) = (view.history(), view.head()) {
-            let mut latest = now.saturating_add(history.charter().skew).to_cosign_time();
-            if mutant::is("gate-believes-dates-ahead") {
-                latest = CosignTime::MAX;
-            }
-            if let Some((name, time)) = head.cosigned().iter().find(|(_, time)| **time > latest) {
-                return Err(NotKnown::Future { name: name.clone(), time: *time });
-            }
-        }
         let is_heard = self.heard.is_some() && self.heard == Boot::current();
-        Ok(Known { view, dead_since: self.dead_since, is_heard, era: Era::default() })
+        let (view, dead_since) = (trust.view(), self.dead_since);
+        let known = Known { view, dead_since, is_heard, era: Era::default() };
+        known.check_dates(now).map(|()| known)
     }
 }

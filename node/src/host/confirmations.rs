@@ -5,20 +5,28 @@
 //! that said "yes" then, with its present setting, and has not been contradicted since.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
-use quorate_platform::{blocking, file};
+use quorate_platform::blocking;
+use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::durable;
+/// The [`identity`] of each check, with its standing.
+type Saved = Vec<(String, Standing)>;
 
-pub(crate) const FILE: &str = "checks.state";
-const FIRST_LINE: &str = "quorate-checks-state/v1";
+pub(crate) const FILE: Format<Saved, AssumeSafe> = Format::new(
+    "checks.state",
+    Header::Checked("quorate-checks-state", 2..=2),
+    Body::Text(
+        |saved| saved.iter().map(|(check, it)| format!("{check} {}\n", it.word())).collect(),
+        |text| text.lines().map(parse_line).collect(),
+    ),
+    "every check must be confirmed again",
+);
 /// The pause between two tests of a check that is not confirmed doubles from this one.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The pause between two tests of a confirmed check.
@@ -117,17 +125,14 @@ struct Entry {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The file, once the agent runs. Outside a running agent nothing relies on a check, so all count.
-    path: Option<PathBuf>,
+    /// The folder of the file, once the agent runs. Outside a running agent nothing relies on a check, so all count.
+    data_dir: Option<PathBuf>,
     entries: BTreeMap<(Check, MemberId), Entry>,
 }
 
 impl State {
-    fn text(&self) -> String {
-        let lines = self.entries.iter().map(|(key, entry)| {
-            format!("{} {}\n", identity(key, entry.setting), entry.standing.word())
-        });
-        format!("{FIRST_LINE}\n{}", lines.collect::<String>())
+    fn saved(&self) -> Saved {
+        self.entries.iter().map(|(key, it)| (identity(key, it.setting), it.standing)).collect()
     }
 }
 
@@ -136,18 +141,9 @@ fn identity((check, member): &(Check, MemberId), setting: Digest) -> String {
     format!("{} {member} {setting}", check.word())
 }
 
-/// Reads the saved standings by their checks' [`identity`]; `None` if there is no file.
-fn load(path: &Path) -> io::Result<Option<BTreeMap<String, Standing>>> {
-    let Some(bytes) = file::read_optional(path, file::TEXT_BYTES_MAX)? else { return Ok(None) };
-    let parse = |line: &str| {
-        let (identity, word) = line.rsplit_once(' ')?;
-        Some((identity.to_owned(), Standing::ALL.into_iter().find(|it| it.word() == word)?))
-    };
-    let text = String::from_utf8_lossy(&bytes);
-    let mut lines = text.lines();
-    let saved: Option<BTreeMap<_, _>> =
-        if lines.next() == Some(FIRST_LINE) { lines.map(parse).collect() } else { None };
-    saved.map(Some).ok_or_else(|| io::Error::other("it is damaged, or of a newer version"))
+fn parse_line(line: &str) -> Option<(String, Standing)> {
+    let (identity, word) = line.rsplit_once(' ')?;
+    Some((identity.to_owned(), Standing::ALL.into_iter().find(|it| it.word() == word)?))
 }
 
 /// The standing of each check. Clones share it.
@@ -170,18 +166,20 @@ impl Confirmations {
 
     /// Gives the registered checks their saved standings. This call blocks.
     pub(crate) fn open(&self, data_dir: &Path, without_file: Standing) {
-        let path = data_dir.join(FILE);
-        let saved = load(&path).unwrap_or_else(|why| {
-            tracing::warn!(%why, path = %path.display(), "every check must be confirmed again");
-            Some(BTreeMap::new())
-        });
-        let unsaved = if saved.is_none() { without_file } else { Standing::Unconfirmed };
-        let saved = saved.unwrap_or_default();
+        let (saved, unsaved) = match FILE.inside(data_dir).read() {
+            Ok(Found::Missing) => (BTreeMap::new(), without_file),
+            Ok(Found::Intact(saved)) => (BTreeMap::from_iter(saved), Standing::Unconfirmed),
+            Ok(Found::Damaged) => (BTreeMap::new(), Standing::Unconfirmed),
+            Err(why) => {
+                tracing::warn!(%why, "every check must be confirmed again");
+                (BTreeMap::new(), Standing::Unconfirmed)
+            }
+        };
         self.0.send_modify(|state| {
             for (key, entry) in &mut state.entries {
                 entry.standing = *saved.get(&identity(key, entry.setting)).unwrap_or(&unsaved);
             }
-            state.path = Some(path);
+            state.data_dir = Some(data_dir.to_owned());
         });
         // Without the file, the next start of a new agent would look like an upgrade.
         self.save();
@@ -189,10 +187,9 @@ impl Confirmations {
 
     /// Writes the file, and returns whether that has worked. This call blocks.
     fn save(&self) -> bool {
-        let Some(path) = self.0.borrow().path.clone() else { return true };
-        let text = self.0.borrow().text();
-        let saved = durable::replace(&path, text.as_bytes());
-        saved.inspect_err(|why| tracing::warn!(%why, "cannot save {}", path.display())).is_ok()
+        let Some(data_dir) = self.0.borrow().data_dir.clone() else { return true };
+        let saved = self.0.borrow().saved();
+        FILE.inside(&data_dir).write(&saved).inspect_err(|why| tracing::warn!("{why}")).is_ok()
     }
 
     /// Saves every change, for ever. No probe waits for the disk.
@@ -229,7 +226,7 @@ impl Confirmations {
         self.0.send_if_modified(|state| {
             let Some(entry) = state.entries.get_mut(&(check, member.clone())) else { return false };
             let is_confirmed = entry.standing == Standing::Confirmed;
-            is_due = state.path.is_some()
+            is_due = state.data_dir.is_some()
                 && entry.tested.is_none_or(|(began, pause)| {
                     began.elapsed() >= if is_confirmed { PAUSE_MAX } else { pause }
                 });
@@ -246,7 +243,8 @@ impl Confirmations {
     /// Checks that a "no" of this check counts.
     pub(crate) fn counts(&self, check: Check, member: &MemberId) -> Result<(), Unreliable> {
         let state = self.0.borrow();
-        let entry = state.entries.get(&(check, member.clone())).filter(|_| state.path.is_some());
+        let entry =
+            state.entries.get(&(check, member.clone())).filter(|_| state.data_dir.is_some());
         let is_contradicted = match entry.map(|entry| entry.standing) {
             None | Some(Standing::Confirmed) => return Ok(()),
             Some(Standing::Unconfirmed) => false,

@@ -1,56 +1,16 @@
-//! Durable replacement of the agent's and the gate's small files.
+//! Durable changes of the files that the agent and the gate write, other than their state files.
 
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Condvar, PoisonError};
+use std::path::Path;
 
-use quorate_attest::failpoint::Failpoint::{FileRenamed, FileToRename};
-use quorate_platform::file::{self, Replace};
+use quorate_platform::file;
+pub(crate) use quorate_platform::file::durable::{remove, replace};
 
 use super::reserve;
-
-/// The files that this process is replacing.
-#[expect(clippy::disallowed_types, reason = "blocking callers on any thread share it")]
-static BUSY: std::sync::Mutex<Vec<PathBuf>> = std::sync::Mutex::new(Vec::new());
-static FREED: Condvar = Condvar::new();
-
-/// The right to replace a file. Its writers share one temporary name, so they must take turns.
-struct Turn<'a>(&'a Path);
-
-impl<'a> Turn<'a> {
-    fn wait(path: &'a Path) -> Self {
-        let busy = BUSY.lock().unwrap_or_else(PoisonError::into_inner);
-        let free = FREED.wait_while(busy, |busy| busy.iter().any(|it| it == path));
-        free.unwrap_or_else(PoisonError::into_inner).push(path.to_owned());
-        Self(path)
-    }
-}
-
-impl Drop for Turn<'_> {
-    fn drop(&mut self) {
-        BUSY.lock().unwrap_or_else(PoisonError::into_inner).retain(|it| it != self.0);
-        FREED.notify_all();
-    }
-}
 
 /// Checks that `directory` accepts a new file, if only with space from the reserve.
 pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     reserve::with_space(directory, || file::check_writable(directory))
-}
-
-/// Atomically replaces `path` with `bytes`, readable by its owner alone. Durable on return.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let _turn = Turn::wait(path);
-    let options = Replace::PRIVATE.failpoints(FileToRename, FileRenamed);
-    reserve::with_space(path, || file::replace(path, bytes, options))
-}
-
-/// Removes the file at `path`, if there is one, so that it is gone after a crash too.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match std::fs::remove_file(path) {
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| file::sync_directory(file::parent(path))),
-    }
 }
 
 /// Treats the removal or move of something that does not exist as done.
@@ -58,26 +18,5 @@ pub(crate) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn concurrent_writers_of_one_file_all_succeed_and_leave_it_whole() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = &directory.path().join("gate.held");
-        std::thread::scope(|scope| {
-            for writer in 0..4 {
-                scope.spawn(move || {
-                    for _ in 0..25 {
-                        replace(path, &[writer; 64]).unwrap();
-                        assert_eq!(file::read(path, 64).unwrap().len(), 64);
-                    }
-                });
-            }
-        });
     }
 }

@@ -9,13 +9,16 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_platform::file;
+use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 
-use super::durable;
 use super::hold::Hold;
 
-/// More than a hold's text has.
-const BYTES_MAX: u64 = 16 << 10;
+const FILE: Format<Hold, AssumeSafe> = Format::new(
+    "gate.held",
+    Header::Checked("quorate-hold", 2..=2),
+    Body::Text(Hold::lines, Hold::parse_lines),
+    "the member counts as held; run `quorate agent hold`, then `quorate agent release`",
+);
 /// The file that is locked while a reader runs the member's program on its data.
 const READING_LOCK: &str = "reading.lock";
 
@@ -29,27 +32,23 @@ pub(crate) enum HeldFile {
     Unreadable,
 }
 
-fn path(data_dir: &Path) -> PathBuf {
-    data_dir.join("gate.held")
-}
-
 /// Reads the file.
 pub(crate) fn read(data_dir: &Path) -> io::Result<HeldFile> {
-    let Some(bytes) = file::read_optional(path(data_dir), BYTES_MAX)? else {
-        return Ok(HeldFile::None);
-    };
-    let hold = std::str::from_utf8(&bytes).ok().and_then(Hold::parse);
-    Ok(hold.map_or(HeldFile::Unreadable, HeldFile::Held))
+    Ok(match FILE.inside(data_dir).read()? {
+        Found::Missing => HeldFile::None,
+        Found::Intact(hold) => HeldFile::Held(hold),
+        Found::Damaged => HeldFile::Unreadable,
+    })
 }
 
 /// Writes it, durably.
 pub(crate) fn write(data_dir: &Path, hold: &Hold) -> io::Result<()> {
-    durable::replace(&path(data_dir), hold.text().as_bytes())
+    FILE.inside(data_dir).write(hold)
 }
 
 /// Takes it away, durably.
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
-    durable::remove(&path(data_dir))
+    FILE.inside(data_dir).remove()
 }
 
 pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
@@ -106,4 +105,22 @@ pub(crate) fn reading(data_dir: &Path) -> io::Result<File> {
 pub(crate) fn is_being_read(data_dir: &Path) -> bool {
     File::open(data_dir.join(READING_LOCK))
         .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
+    use super::*;
+
+    #[test]
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../tests/fixtures/state-files/hold-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/released/agent-n3/data/gate.held"),
+            frozen,
+        );
+    }
 }

@@ -27,7 +27,7 @@ use quorate_attest::number::FencingToken;
 use quorate_attest::wording::{self, START_HOLD};
 
 /// First line of a hold's text.
-const FIRST_LINE: &str = "quorate-hold/v1";
+const FIRST_LINE: &str = "quorate-hold/v1\n";
 
 /// The stage of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -57,10 +57,15 @@ pub struct Hold {
 }
 
 impl Hold {
-    /// Returns the text that is digested and stored in `gate.held`.
+    /// Returns the text that is digested.
     #[must_use]
     pub fn text(&self) -> String {
-        let mut text = format!("{FIRST_LINE}\ncluster {}\nmember {}\n", self.cluster, self.member);
+        format!("{FIRST_LINE}{}", self.lines())
+    }
+
+    /// Returns that text without its first line, as `gate.held` stores it.
+    pub(super) fn lines(&self) -> String {
+        let mut text = format!("cluster {}\nmember {}\n", self.cluster, self.member);
         let readmission =
             self.readmission.map_or_else(|| "-".to_owned(), |token| token.to_string());
         let _ = writeln!(text, "readmission {readmission}");
@@ -106,10 +111,11 @@ impl Hold {
     /// Parses [`Hold::text`]; `None` for any other text.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
+        Self::parse_lines(text.strip_prefix(FIRST_LINE)?)
+    }
+
+    pub(super) fn parse_lines(text: &str) -> Option<Self> {
         let mut lines = text.lines();
-        if lines.next()? != FIRST_LINE {
-            return None;
-        }
         let mut line = |key: &str| lines.next()?.strip_prefix(key)?.strip_prefix(' ');
         let hold = Self {
             cluster: line("cluster")?.parse().ok()?,
@@ -123,7 +129,7 @@ impl Hold {
             nonce: line("nonce")?.parse().ok()?,
             stage: Stage::Holding,
         };
-        (hold.text() == text).then_some(hold)
+        (hold.lines() == text).then_some(hold)
     }
 }
 

@@ -14,12 +14,17 @@ use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
 use quorate_attest::number::Epoch;
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Format, Header, Refuse};
 
-use super::durable;
+/// The key, and whether its host was replaced.
+type Record = (VerifierKey, bool);
 
-const FILE: &str = "host.identity";
-const BYTES_MAX: u64 = 4_096;
+const FILE: Format<Record, Refuse> = Format::new(
+    "host.identity",
+    Header::Checked("quorate-host-identity", 2..=2),
+    Body::Text(text, parse),
+    "restart its agent, which writes it again",
+);
 
 /// What the charter in force says about a host's key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +50,7 @@ impl KeyStanding {
 /// The identity of one host. Clones share it.
 #[derive(Debug, Clone)]
 pub struct HostIdentity {
-    path: PathBuf,
+    data_dir: PathBuf,
     key: VerifierKey,
     /// The pinned charter's origin and epoch, if it lists the key.
     listed_in: Option<(Origin, Epoch)>,
@@ -61,9 +66,9 @@ impl HostIdentity {
     /// damaged one, says nothing about it.
     #[must_use]
     pub fn new(data_dir: &Path, key: VerifierKey, pinned: &Charter) -> Self {
-        let path = data_dir.join(FILE);
-        let is_replaced = load(&path).is_ok_and(|stored| stored == Some((key.clone(), true)));
-        Self::of(path, (key, is_replaced), pinned)
+        let stored = FILE.inside(data_dir).read();
+        let is_replaced = stored.is_ok_and(|stored| stored == Some((key.clone(), true)));
+        Self::of(data_dir, (key, is_replaced), pinned)
     }
 
     /// Reads the identity that the agent `name` has recorded. Without a record, its key is the one
@@ -73,16 +78,21 @@ impl HostIdentity {
         name: &KeyName,
         pinned: &Charter,
     ) -> io::Result<Option<Self>> {
-        let path = data_dir.join(FILE);
-        let stored = load(&path)?.or_else(|| Some((pinned.agent(name)?.key.clone(), false)));
-        Ok(stored.map(|stored| Self::of(path, stored, pinned)))
+        let stored = FILE.inside(data_dir).read()?;
+        let stored = stored.or_else(|| Some((pinned.agent(name)?.key.clone(), false)));
+        Ok(stored.map(|stored| Self::of(data_dir, stored, pinned)))
     }
 
-    fn of(path: PathBuf, (key, is_replaced): (VerifierKey, bool), pinned: &Charter) -> Self {
+    fn of(data_dir: &Path, (key, is_replaced): Record, pinned: &Charter) -> Self {
         let line = pinned.agent(key.name()).filter(|line| line.key == key);
         let listed_in = line.map(|_| (pinned.origin.clone(), pinned.epoch));
         let is_replaced = is_replaced && !mutant::is("replacement-forgotten");
-        Self { path, key, listed_in, is_replaced: Arc::new(is_replaced.into()) }
+        Self {
+            data_dir: data_dir.to_owned(),
+            key,
+            listed_in,
+            is_replaced: Arc::new(is_replaced.into()),
+        }
     }
 
     /// Returns the key's standing in the verified log, if there is one.
@@ -116,29 +126,33 @@ impl HostIdentity {
     /// Durably records the key, and a replacement that [`Self::standing`] has found.
     pub fn record(&self) -> io::Result<()> {
         let now = (self.key.clone(), self.is_replaced.load(Ordering::SeqCst));
-        if load(&self.path).is_ok_and(|stored| stored.as_ref() == Some(&now)) {
-            return Ok(());
-        }
-        durable::replace(&self.path, text(&now.0, now.1).as_bytes())
+        FILE.inside(&self.data_dir).write_if_changed(&now)
     }
 }
 
-fn text(key: &VerifierKey, is_replaced: bool) -> String {
-    let replaced = if is_replaced { "yes" } else { "no" };
-    format!("quorate-host-identity/v1\nkey {key}\nreplaced {replaced}\n")
+fn text((key, is_replaced): &Record) -> String {
+    format!("key {key}\nreplaced {}\n", if *is_replaced { "yes" } else { "no" })
 }
 
-fn parse(bytes: &[u8]) -> Option<(VerifierKey, bool)> {
-    let found = std::str::from_utf8(bytes).ok()?;
-    let key = found.lines().nth(1)?.strip_prefix("key ")?.parse().ok()?;
-    let is_replaced = [false, true].into_iter().find(|it| text(&key, *it) == found)?;
-    Some((key, is_replaced))
+fn parse(found: &str) -> Option<Record> {
+    let key: VerifierKey = found.lines().next()?.strip_prefix("key ")?.parse().ok()?;
+    [(key.clone(), false), (key, true)].into_iter().find(|record| text(record) == found)
 }
 
-fn load(path: &Path) -> io::Result<Option<(VerifierKey, bool)>> {
-    let damaged = || {
-        let path = path.display();
-        io::Error::other(format!("{path} is damaged; restart its agent, which writes it again"))
-    };
-    file::read_optional(path, BYTES_MAX)?.map(|it| parse(&it).ok_or_else(damaged)).transpose()
+#[cfg(test)]
+mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
+    use super::*;
+
+    #[test]
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../tests/fixtures/state-files/host-identity-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/released-4/agent-n1/data/host.identity"),
+            frozen,
+        );
+    }
 }

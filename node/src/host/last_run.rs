@@ -2,12 +2,20 @@
 
 use std::path::Path;
 
-use quorate_platform::file::{self, Replace};
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::{Boot, procfs};
 
-const FILE: &str = "member.run";
-const HEADER: &str = "quorate-member-run/v1";
+/// A boot, and the state of the member's run in it.
+const FILE: Format<(String, String), Forget> = Format::new(
+    "member.run",
+    Header::Checked("quorate-member-run", 2..=2),
+    Body::Text(
+        |(boot, state)| format!("{boot}\n{state}\n"),
+        |text| text.strip_suffix('\n')?.split_once('\n').map(|(a, b)| (a.into(), b.into())),
+    ),
+    "the way in which the member last ended is unknown",
+);
 
 /// The way in which a member has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,16 +51,14 @@ fn this_boot() -> String {
 impl LastRun {
     /// Reads what an earlier agent process has left.
     pub(crate) fn load(data_dir: &Path) -> Self {
-        let text = file::read_text(data_dir.join(FILE), file::LINE_BYTES_MAX).unwrap_or_default();
-        Self::parse(&text, &this_boot())
+        let Some((then, state)) = FILE.inside(data_dir).read() else { return Self::Unwatched };
+        if then == this_boot() { Self::parse(&state) } else { Self::Rebooted }
     }
 
-    fn parse(text: &str, boot: &str) -> Self {
-        match Vec::from_iter(text.lines())[..] {
-            [HEADER, then, _] if then != boot => Self::Rebooted,
-            [HEADER, _, "running"] => Self::Interrupted,
-            [HEADER, _, time] => time.parse().map_or(Self::Unwatched, Self::Answered),
-            _ => Self::Unwatched,
+    fn parse(state: &str) -> Self {
+        match state {
+            "running" => Self::Interrupted,
+            time => time.parse().map_or(Self::Unwatched, Self::Answered),
         }
     }
 
@@ -64,8 +70,7 @@ impl LastRun {
             Self::Answered(time) => time.to_string(),
             Self::Rebooted => return,
         };
-        let text = format!("{HEADER}\n{}\n{state}\n", this_boot());
-        if let Err(error) = file::replace(&data_dir.join(FILE), text.as_bytes(), Replace::DURABLE) {
+        if let Err(error) = FILE.inside(data_dir).write(&(this_boot(), state)) {
             tracing::warn!(%error, "cannot record the member's last run");
         }
     }
@@ -89,24 +94,39 @@ impl LastRun {
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::Ending::{Crashed, NotEnded, Stopped, Unknown};
     use super::*;
 
     #[test]
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../tests/fixtures/state-files/member-run-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/released-4/agent-n1/data/member.run"),
+            frozen,
+        );
+    }
+
+    #[test]
     fn a_stop_outlasts_the_agent_but_not_the_boot() {
+        let (directory, this) = (tempfile::tempdir().unwrap(), this_boot());
+        assert_eq!(LastRun::load(directory.path()), LastRun::Unwatched);
+        let (id, first) = this.split_once(' ').unwrap();
         for (state, boot, expected) in [
-            ("17", "a 1", [Stopped, Unknown]),
-            ("-", "a 1", [Stopped, Unknown]),
-            ("running", "a 1", [Stopped, Crashed]),
-            ("17", "b 1", [Crashed, Crashed]),
-            ("-", "a 2", [Crashed, Crashed]),
+            ("17", this.clone(), [Stopped, Unknown]),
+            ("-", this.clone(), [Stopped, Unknown]),
+            ("running", this.clone(), [Stopped, Crashed]),
+            ("17", format!("another {first}"), [Crashed, Crashed]),
+            ("-", format!("{id} {first}1"), [Crashed, Crashed]),
         ] {
-            let last = LastRun::parse(&format!("quorate-member-run/v1\na 1\n{state}\n"), boot);
+            FILE.inside(directory.path()).write(&(boot.clone(), state.to_owned())).unwrap();
+            let last = LastRun::load(directory.path());
             assert_eq!([Stopped, Unknown].map(|it| last.explain(it)), expected, "{state} {boot}");
             assert_eq!(last.explain(NotEnded), NotEnded);
         }
-        let directory = tempfile::tempdir().unwrap();
-        assert_eq!(LastRun::load(directory.path()), LastRun::Unwatched);
         LastRun::Answered(17).save(directory.path());
         assert_eq!(LastRun::load(directory.path()), LastRun::Answered(17));
     }

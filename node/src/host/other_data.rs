@@ -5,12 +5,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use glob::Pattern;
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Format, Header, Refuse};
 use serde::{Deserialize, Serialize};
 
-use super::{disk_identity, durable};
+use super::disk_identity;
 
-const HEADER: &str = "quorate-other-data/v1\n";
+/// The list beside a copy, or in the work folder of a replacement.
+const OF_COPY: Format<Vec<OtherData>, Refuse> = list(
+    "other-data.list",
+    "restore it, because it names the directories to which the data beside it belongs",
+);
 /// The folder of a backup, or of other new data, that has one numbered folder for each directory.
 pub(crate) const IN_BACKUP: &str = "quorate-other-data";
 
@@ -20,6 +24,14 @@ pub struct OtherData {
     pub(crate) path: PathBuf,
     /// Glob patterns for the names of the entries that are the member's.
     pub(crate) names: Vec<String>,
+}
+
+/// Returns the format of a stored list.
+pub(crate) const fn list(
+    name: &'static str,
+    advice: &'static str,
+) -> Format<Vec<OtherData>, Refuse> {
+    Format::new(name, Header::Checked("quorate-other-data", 2..=2), Body::JSON, advice)
 }
 
 impl From<PathBuf> for OtherData {
@@ -66,12 +78,7 @@ impl OtherData {
 
     /// Reads the list in the file at `path`. A missing file is an empty list.
     pub(crate) fn load(path: &Path) -> io::Result<Vec<Self>> {
-        let Some(bytes) = file::read_optional(path, file::TEXT_BYTES_MAX)? else {
-            return Ok(Vec::new());
-        };
-        let list = bytes.strip_prefix(HEADER.as_bytes());
-        list.and_then(|list| serde_json::from_slice(list).ok())
-            .ok_or_else(|| io::Error::other("it is damaged, or of a newer version"))
+        Ok(OF_COPY.at(path).read()?.unwrap_or_default())
     }
 
     /// Stores `list` durably. No file is created for an empty one.
@@ -79,28 +86,28 @@ impl OtherData {
         if list.is_empty() && !path.try_exists()? {
             return Ok(());
         }
-        durable::replace(path, format!("{HEADER}{}\n", serde_json::to_string(list)?).as_bytes())
+        OF_COPY.at(path).write(&list.to_vec())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
 
     #[test]
     fn the_frozen_list_opens_and_a_damaged_one_is_not_taken_for_empty() {
-        let frozen = include_str!("../../tests/fixtures/other-data-v1");
+        let frozen = include_bytes!("../../tests/fixtures/state-files/other-data-v2");
+        assert_frozen(&OF_COPY, frozen);
+        assert_upgrades(&OF_COPY, include_bytes!("../../tests/fixtures/other-data-v1"), frozen);
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("list");
         std::fs::write(&path, frozen).unwrap();
         let list = OtherData::load(&path).unwrap();
         assert!(list[0].contains(Path::new("/srv/wal/a/b")));
         assert!(list[1].has("ib_logfile0".as_ref()) && !list[1].has("error.log".as_ref()));
-        OtherData::save(&path, &list).unwrap();
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), frozen);
-        for damaged in ["", &frozen[..frozen.len() - 2], &frozen.replace("v1", "v2")] {
-            std::fs::write(&path, damaged).unwrap();
-            OtherData::load(&path).unwrap_err();
-        }
+        std::fs::write(&path, "").unwrap();
+        OtherData::load(&path).unwrap_err();
     }
 }

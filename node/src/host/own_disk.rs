@@ -5,19 +5,23 @@
 use std::io;
 use std::path::Path;
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::history::Readmitted;
 use quorate_attest::id::Digest;
-use quorate_attest::text::{TextReader, TextWriter};
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
+use super::Place;
 use super::disk_identity::digest_of;
-use super::{Place, durable};
 
-const FILE: &str = "member.disk";
-const FIRST_LINE: &str = "quorate-member-disk/v1";
+const FILE: Format<OwnDisk, Forget> = Format::new(
+    "member.disk",
+    Header::Checked("quorate-member-disk", 1..=1),
+    Body::BORSH,
+    "the next start cannot be compared with the member's last disk",
+);
 
 /// The identities of a data directory that holds data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct OwnDisk {
     marker: Option<Digest>,
     ids: Option<Digest>,
@@ -36,18 +40,13 @@ impl OwnDisk {
     /// Returns the disk that the member has had since `readmission`. A missing or damaged file gives
     /// none, so that an earlier release's member starts.
     pub(crate) fn load(data_dir: &Path, readmission: Option<&Readmitted>) -> Option<Self> {
-        let text = file::read_text(data_dir.join(FILE), file::TEXT_BYTES_MAX).ok()?;
-        Self::parse(&text).filter(|own| own.readmission == readmission.map(digest_of))
+        FILE.inside(data_dir).read().filter(|own| own.readmission == readmission.map(digest_of))
     }
 
     /// Stores `disk` as the member's own, or forgets the last one.
     pub(crate) fn store(data_dir: &Path, disk: Option<Self>) -> io::Result<()> {
-        let path = data_dir.join(FILE);
-        let Some(text) = disk.map(Self::text) else { return durable::remove(&path) };
-        if file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|stored| stored == text) {
-            return Ok(());
-        }
-        durable::replace(&path, text.as_bytes())
+        let file = FILE.inside(data_dir);
+        disk.map_or_else(|| file.remove(), |disk| file.write_if_changed(&disk))
     }
 
     /// Returns whether `place` holds this disk or a copy of it.
@@ -65,36 +64,19 @@ impl OwnDisk {
     pub(crate) fn has_other_ids_than(self, place: &Place) -> bool {
         self.ids.zip(place.ids()).is_some_and(|(own, found)| own != found)
     }
-
-    fn text(self) -> String {
-        let word = |it: Option<Digest>| it.map_or_else(|| "-".to_owned(), |it| it.to_string());
-        let mut writer = TextWriter::start(FIRST_LINE);
-        writer
-            .line("marker", word(self.marker))
-            .line("ids", word(self.ids))
-            .line("readmission", word(self.readmission));
-        writer.finish()
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let mut reader = TextReader::start(text, FIRST_LINE).ok()?;
-        let digest =
-            |word: &str| if word == "-" { Some(None) } else { word.parse().ok().map(Some) };
-        let mut line = |key| reader.value_with(key, digest).ok();
-        Some(Self { marker: line("marker")?, ids: line("ids")?, readmission: line("readmission")? })
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     #[test]
-    fn the_frozen_file_opens_and_a_truncated_one_names_no_disk() {
-        let frozen = include_str!("../../tests/fixtures/member-disk-v1");
-        assert_eq!(OwnDisk::parse(frozen).unwrap().text(), frozen);
-        for length in 0..frozen.len() - 1 {
-            assert_eq!(OwnDisk::parse(&frozen[..length]), None, "{length}");
-        }
+    fn the_frozen_file_opens() {
+        let disk =
+            assert_frozen(&FILE, include_bytes!("../../tests/fixtures/state-files/member-disk-v1"));
+        let (marker, readmission) = (Some(Digest::of(b"marker")), Some(Digest::of(b"readmission")));
+        assert_eq!(disk, OwnDisk { marker, ids: None, readmission });
     }
 }

@@ -10,12 +10,14 @@ use quorate_attest::id::Word;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::reading::Reading;
 use quorate_attest::text::{TextReader, TextWriter};
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
-use super::durable;
-
-const FILE: &str = "member.shut-out";
-const FIRST_LINE: &str = "quorate-shut-out/v1";
+const FILE: Format<ShutOut, Forget> = Format::new(
+    "member.shut-out",
+    Header::Checked("quorate-shut-out", 1..=1),
+    Body::Text(ShutOut::text, ShutOut::parse),
+    "an earlier run of the member while it was shut out may go unnoticed",
+);
 
 /// The contents of the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,10 +43,20 @@ impl ShutOut {
         }
     }
 
-    /// Reads the file. A damaged one counts as none.
     pub(crate) fn read(data_dir: &Path) -> Option<Self> {
-        let text = file::read_text(data_dir.join(FILE), file::TEXT_BYTES_MAX).ok()?;
-        let mut reader = TextReader::start(&text, FIRST_LINE).ok()?;
+        FILE.inside(data_dir).read()
+    }
+
+    pub(crate) fn write(&self, data_dir: &Path) -> io::Result<()> {
+        FILE.inside(data_dir).write(self)
+    }
+
+    pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
+        FILE.inside(data_dir).remove()
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut reader = TextReader::without_first_line(text).ok()?;
         let read = Self {
             decision: reader.value("decision").ok()?,
             has_run: reader.value("has-run").ok()?,
@@ -54,33 +66,26 @@ impl ShutOut {
         reader.finish().ok().map(|()| read)
     }
 
-    pub(crate) fn write(&self, data_dir: &Path) -> io::Result<()> {
-        let mut writer = TextWriter::start(FIRST_LINE);
+    fn text(&self) -> String {
+        let mut writer = TextWriter::default();
         writer
             .line("decision", self.decision)
             .line("has-run", self.has_run)
             .lines("history", &self.history)
             .lines("position", self.position);
-        durable::replace(&data_dir.join(FILE), writer.finish().as_bytes())
-    }
-
-    pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
-        durable::remove(&data_dir.join(FILE))
+        writer.finish()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     #[test]
     fn the_frozen_file_is_written_back_unchanged() {
-        let directory = tempfile::tempdir().unwrap();
-        let (path, frozen) =
-            (directory.path().join(FILE), include_bytes!("../../tests/fixtures/shut-out-v1"));
-        std::fs::write(&path, frozen).unwrap();
-        ShutOut::read(directory.path()).unwrap().write(directory.path()).unwrap();
-        assert_eq!(std::fs::read(&path).unwrap(), frozen);
+        assert_frozen(&FILE, include_bytes!("../../tests/fixtures/state-files/shut-out-v1"));
     }
 
     #[test]

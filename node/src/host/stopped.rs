@@ -17,10 +17,7 @@ pub(crate) fn record(data_dir: &Path) {
 /// Forgets the stop, because the member answers.
 pub(crate) fn forget(data_dir: &Path) {
     let path = data_dir.join(MARKER);
-    if path.exists()
-        && let Err(error) = std::fs::remove_file(&path)
-            .and_then(|()| quorate_platform::file::sync_directory(data_dir))
-    {
+    if let Err(error) = durable::remove(&path) {
         tracing::debug!(%error, path = %path.display(), "the member's stop stays recorded");
     }
 }

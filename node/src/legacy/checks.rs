@@ -13,16 +13,19 @@ pub(crate) const fn standing_without_file(is_new_agent: bool) -> Standing {
     if is_new_agent { Standing::Unconfirmed } else { Standing::Confirmed }
 }
 
-/// Replaces the standing `inherited`, by which later releases marked those checks.
+/// Replaces the standing `inherited`, by which later releases marked those checks. Their file has no
+/// checksum.
 pub(super) fn migrate(data_dir: &Path) -> io::Result<()> {
     const OLD: &str = " inherited\n";
-    let path = data_dir.join(FILE);
+    let path = FILE.inside(data_dir).path().to_owned();
     let Some(text) = super::text_of(&path).filter(|text| text.contains(OLD)) else { return Ok(()) };
     durable::replace(&path, text.replace(OLD, " confirmed\n").as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
     use crate::host::confirmations::{Check, Confirmations};
 
@@ -43,19 +46,20 @@ mod tests {
         for (setting, count) in [("a", 0), ("a", 0), ("b", 4)] {
             assert_eq!(unreliable(folder.path(), setting).len(), count);
         }
-        std::fs::write(folder.path().join(FILE), "damaged").unwrap();
+        std::fs::write(FILE.inside(folder.path()).path(), "damaged").unwrap();
         assert_eq!(unreliable(folder.path(), "a").len(), 4);
     }
 
     #[test]
     fn the_frozen_checks_file_keeps_each_standing() {
-        let frozen = include_str!("../../../tests/fixtures/checks-state-1/checks.state");
+        let frozen = include_bytes!("../../tests/fixtures/state-files/checks-state-v2");
+        assert_frozen(&FILE, frozen);
+        let released = include_str!("../../../tests/fixtures/checks-state-1/checks.state");
         let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join(FILE), frozen).unwrap();
+        std::fs::write(FILE.inside(folder.path()).path(), released).unwrap();
         for _start in 0..2 {
             assert_eq!(unreliable(folder.path(), "a"), [Check::Device, Check::HasData]);
-            let written = std::fs::read_to_string(folder.path().join(FILE)).unwrap();
-            assert_eq!(written, frozen.replace("inherited", "confirmed"));
+            assert_eq!(std::fs::read(FILE.inside(folder.path()).path()).unwrap(), frozen);
         }
     }
 }

@@ -1,5 +1,8 @@
 //! The readers of what earlier releases have stored. Each returns today's form, so that no other code
 //! knows an old format.
+//!
+//! A state file that has only gained a checksum needs nothing here. Its header lists the versions with one,
+//! so that a gate reads the earlier ones before any agent has started.
 
 mod checks;
 mod reading_state;

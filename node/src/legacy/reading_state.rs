@@ -17,7 +17,8 @@ pub(super) fn migrate(data_dir: &Path) -> io::Result<()> {
 }
 
 fn parse(text: &str) -> Option<MemberMemory> {
-    let (mut memory, mut reader) = MemberMemory::parse_common(text, "quorate-reading-state/v1")?;
+    let (mut memory, mut reader) =
+        MemberMemory::parse_common(text.strip_prefix("quorate-reading-state/v1\n")?)?;
     let pair = |line: &str| {
         let (position, time) = line.split_once(' ')?;
         position.parse().ok().zip(time.parse().ok())
@@ -54,7 +55,7 @@ mod tests {
         std::fs::write(MemberMemory::path(folder.path()), frozen).unwrap();
         for _start in 0..2 {
             migrate(folder.path()).unwrap();
-            let memory = MemberMemory::load(folder.path()).unwrap();
+            let memory = MemberMemory::load(folder.path());
             assert_eq!(Some(&memory), parse(frozen).as_ref());
             let position = memory.note().unwrap().reading.position;
             assert_eq!((memory.data_decision(), position), (4, Some(800)));

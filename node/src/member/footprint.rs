@@ -4,21 +4,24 @@
 //! is shorter, or was last written before the agent last saw it.
 
 use std::cmp::Reverse;
-use std::fmt::Write as _;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_platform::{blocking, file, task};
+use quorate_platform::state_file::{Body, Forget, Format, Header};
+use quorate_platform::{blocking, task};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use walkdir::WalkDir;
 
-use crate::host::durable;
-
-const FILE: &str = "member.files";
-const HEADER: &str = "quorate-member-files/v1\n";
+const FILE: Format<Vec<Stamp>, Forget> = Format::new(
+    "member.files",
+    Header::Checked("quorate-member-files", 1..=1),
+    Body::JSON,
+    "an older copy of the member's files goes unnoticed until it has run again",
+);
 /// The number of files that are remembered. The newest one alone may be a temporary file.
 const FILES_MAX: usize = 4;
 
@@ -31,7 +34,7 @@ pub(crate) enum Writing {
     Flushes,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Stamp {
     /// The time of the last write, since 1970.
     written: Duration,
@@ -41,7 +44,7 @@ struct Stamp {
 
 #[derive(Debug, Clone)]
 pub(crate) struct Footprint {
-    path: PathBuf,
+    data_dir: PathBuf,
     writing: Writing,
     /// The stamps that were last stored.
     stored: Arc<Mutex<Vec<Stamp>>>,
@@ -49,7 +52,7 @@ pub(crate) struct Footprint {
 
 impl Footprint {
     pub(crate) fn new(data_dir: &Path, writing: Writing) -> Self {
-        Self { path: data_dir.join(FILE), writing, stored: Arc::default() }
+        Self { data_dir: data_dir.to_owned(), writing, stored: Arc::default() }
     }
 
     /// Notes the files below `root` of a member that has just answered. A slow disk delays no reading.
@@ -64,14 +67,14 @@ impl Footprint {
     fn store(&self, root: &Path, stored: &mut Vec<Stamp>) {
         let mut newest = list(root);
         newest.truncate(FILES_MAX);
-        if newest == *stored || !is_own_folder(file::parent(&self.path)) {
+        if newest == *stored || !is_own_folder(&self.data_dir) {
             return;
         }
         if matches!(self.writing, Writing::Flushes) {
             let flush = |it: &Stamp| File::open(root.join(&it.name))?.sync_all();
             newest.retain(|it| stored.contains(it) || flush(it).is_ok());
         }
-        match durable::replace(&self.path, text(&newest).as_bytes()) {
+        match FILE.inside(&self.data_dir).write(&newest) {
             Ok(()) => *stored = newest,
             Err(why) => tracing::debug!(%why, "cannot note the member's newest files"),
         }
@@ -79,8 +82,7 @@ impl Footprint {
 
     /// Returns whether the files below `root` are older than those of the member's last run. This call blocks.
     pub(crate) fn is_older(&self, root: &Path) -> bool {
-        let text = file::read_text(&self.path, file::TEXT_BYTES_MAX).unwrap_or_default();
-        let (seen, found) = (parse(&text), list(root));
+        let (seen, found) = (FILE.inside(&self.data_dir).read().unwrap_or_default(), list(root));
         let only_grows =
             |it: &Stamp| matches!(self.writing, Writing::Appends(end) if it.name.ends_with(end));
         let mut pairs =
@@ -105,7 +107,7 @@ pub(crate) fn is_own_folder(folder: &Path) -> bool {
 
 /// Returns whether the agent of `data_dir` keeps a footprint.
 pub(crate) fn is_kept(data_dir: &Path) -> bool {
-    data_dir.join(FILE).exists()
+    FILE.inside(data_dir).path().exists()
 }
 
 /// Lists the files below `root`, the newest first. Quorate's own are hidden.
@@ -126,24 +128,10 @@ fn list(root: &Path) -> Vec<Stamp> {
     stamps
 }
 
-fn text(stamps: &[Stamp]) -> String {
-    stamps.iter().fold(HEADER.to_owned(), |mut text, Stamp { written, bytes, name }| {
-        let _infallible = writeln!(text, "{} {bytes} {name}", written.as_nanos());
-        text
-    })
-}
-
-fn parse(text: &str) -> Vec<Stamp> {
-    let stamp = |line: &str| {
-        let mut words = line.splitn(3, ' ');
-        let written = Duration::from_nanos(words.next()?.parse().ok()?);
-        Some(Stamp { written, bytes: words.next()?.parse().ok()?, name: words.next()?.to_owned() })
-    };
-    text.strip_prefix(HEADER).unwrap_or_default().lines().filter_map(stamp).collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     /// Replaces the files of `root` by these, each with its length and the second of its last write.
@@ -165,8 +153,11 @@ mod tests {
         put(&root, &[("2.log", 50, 100), ("index", 9, 90), ("lock", 0, 101)]);
         assert!(!footprint.is_older(&root), "nothing is remembered yet");
         footprint.store(&root, &mut Vec::new());
-        let frozen = include_str!("../../tests/fixtures/member-files-v1");
-        assert_eq!(std::fs::read_to_string(&footprint.path).unwrap(), frozen);
+        let frozen = assert_frozen(
+            &FILE,
+            include_bytes!("../../tests/fixtures/state-files/member-files-v1"),
+        );
+        assert_eq!(FILE.inside(folder.path()).read(), Some(frozen));
         for (files, is_older) in [
             (&[("2.log", 50, 100), ("index", 9, 90)][..], false),
             (&[("2.log", 50, 97), ("index", 9, 90)], false),

@@ -13,13 +13,18 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
-use crate::host::durable;
 use crate::host::launch::Launch;
 
-/// The record in the agent's directory: a header, and the variables, each ended by a zero byte.
-const RECORD: &str = "member.environment";
-const HEADER: &[u8] = b"quorate-environment/v1\0";
+/// The record in the agent's directory. Each variable is ended by a zero byte.
+const RECORD: Format<Variables, Forget> = Format::new(
+    "member.environment",
+    Header::Checked("quorate-environment", 1..=1),
+    Body::Bytes(|all| Ok(to_bytes(all)), |bytes| Some(Launch::variables_in(bytes).collect())),
+    "the unit's variables are unknown until its next start",
+)
+.up_to(file::SYSTEM_BYTES_MAX);
 /// The beginnings of the variables by which systemd describes one run of a unit.
 const OF_ONE_RUN: [&str; 9] = [
     "INVOCATION_ID",
@@ -73,26 +78,26 @@ pub(crate) fn record(directory: &Path, launch: &Launch) -> Variables {
     // Another user's variables may hold secrets that the agent must not get.
     let user = rustix::process::geteuid().as_raw();
     let is_agent = directory.metadata().is_ok_and(|it| it.uid() == user);
-    if is_agent && recorded(directory).as_ref() != Some(&variables) {
-        let mut bytes = HEADER.to_vec();
-        for (name, value) in &variables {
-            bytes.extend([name.as_bytes(), b"=", value.as_bytes(), b"\0"].concat());
-        }
-        if let Err(error) = durable::replace(&directory.join(RECORD), &bytes) {
-            tracing::warn!(%error, "cannot record the member's variables");
-        }
+    if is_agent && let Err(error) = RECORD.inside(directory).write_if_changed(&variables) {
+        tracing::warn!(%error, "cannot record the member's variables");
     }
     variables
 }
 
 /// Returns the variables of the last start that was recorded in the agent's `directory`.
 pub(crate) fn recorded(directory: &Path) -> Option<Variables> {
-    let bytes = file::read(directory.join(RECORD), file::SYSTEM_BYTES_MAX).ok()?;
-    Some(Launch::variables_in(bytes.strip_prefix(HEADER)?).collect())
+    RECORD.inside(directory).read()
+}
+
+fn to_bytes(variables: &Variables) -> Vec<u8> {
+    let words = variables.iter().map(|(name, value)| (name.as_bytes(), value.as_bytes()));
+    words.flat_map(|(name, value)| [name, b"=", value, b"\0"].concat()).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     #[test]
@@ -123,10 +128,15 @@ mod tests {
         let variables = [("ETCD_NAME", "n=1\n"), ("INVOCATION_ID", "7")];
         let launch = Launch::new(["etcd"], variables.map(|(a, b)| (a.into(), b.into())), None);
         record(folder.path(), &launch);
-        let frozen = include_bytes!("../../tests/fixtures/environment-v1");
-        assert_eq!(file::read(folder.path().join(RECORD), file::SYSTEM_BYTES_MAX).unwrap(), frozen);
         let expected = Variables::from([("ETCD_NAME".into(), "n=1\n".into())]);
+        assert_eq!(
+            assert_frozen(
+                &RECORD,
+                include_bytes!("../../tests/fixtures/state-files/environment-v1")
+            ),
+            expected
+        );
         assert_eq!(recorded(folder.path()), Some(expected));
-        assert_eq!(folder.path().join(RECORD).metadata().unwrap().mode() & 0o777, 0o600);
+        assert_eq!(RECORD.inside(folder.path()).path().metadata().unwrap().mode() & 0o777, 0o600);
     }
 }

@@ -8,12 +8,23 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::Word;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{STRANGER_HISTORY, Start, stranger};
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::agent_state::AgentState;
-use crate::host::durable;
 
-const HEADER: &str = "quorate-member-ids/v1\n";
+/// Damage gives no ids, so that it never keeps an intact member from starting.
+const FILE: Format<Vec<String>, Forget> = Format::new(
+    "member.ids",
+    Header::Checked("quorate-member-ids", 2..=2),
+    Body::Text(
+        |ids| ids.iter().map(|id| format!("{id}\n")).collect(),
+        |text| {
+            (text.is_empty() || text.ends_with('\n'))
+                .then(|| text.lines().map(Into::into).collect())
+        },
+    ),
+    "data with any member id counts as this member's until it has run again",
+);
 /// Each wipe adds an id. A disk from before this many wipes counts as foreign.
 const IDS_MAX: usize = 16;
 /// The id of data that has none. Any cluster's data may lack one, so it never becomes the member's own.
@@ -26,13 +37,13 @@ pub(crate) fn history_of(id: &str) -> Option<Word> {
 
 #[derive(Debug, Clone)]
 pub(crate) struct OwnIds {
-    path: PathBuf,
+    data_dir: PathBuf,
     agent: AgentState,
 }
 
 impl OwnIds {
     pub(crate) fn new(data_dir: &Path, agent: AgentState) -> Self {
-        Self { path: data_dir.join("member.ids"), agent }
+        Self { data_dir: data_dir.to_owned(), agent }
     }
 
     /// Removes the history that a member id has given `disk`, unless that id is known to be another's.
@@ -66,23 +77,20 @@ impl OwnIds {
             ids.insert(0, id);
             ids.truncate(IDS_MAX);
         }
-        let text = ids.iter().fold(HEADER.to_owned(), |text, id| text + id + "\n");
-        if let Err(why) = durable::replace(&self.path, text.as_bytes()) {
+        if let Err(why) = FILE.inside(&self.data_dir).write(&ids) {
             tracing::warn!(%why, "cannot store the member's id, so its next start may be refused");
         }
     }
 
-    /// A missing or damaged file gives no ids, so that it never keeps an intact member from starting.
     fn load(&self) -> Vec<String> {
-        let text = file::read(&self.path, file::TEXT_BYTES_MAX).unwrap_or_default();
-        let text = String::from_utf8(text).unwrap_or_default();
-        let ids = text.strip_prefix(HEADER).filter(|ids| ids.ends_with('\n'));
-        ids.unwrap_or_default().lines().map(str::to_owned).collect()
+        FILE.inside(&self.data_dir).read().unwrap_or_default()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
 
     #[test]
@@ -99,10 +107,12 @@ mod tests {
         ids.add("a1".to_owned());
         ids.add("b2".to_owned());
         assert_eq!(["a1", "b2", "c3", ""].map(is_foreign), [false, false, true, false]);
-        let stored = "quorate-member-ids/v1\nb2\na1\n";
-        assert_eq!(std::fs::read_to_string(&ids.path).unwrap(), stored);
-        for length in 0..stored.len() {
-            std::fs::write(&ids.path, &stored.as_bytes()[..length]).unwrap();
+        let frozen = include_bytes!("../../tests/fixtures/state-files/member-ids-v2");
+        assert_eq!(assert_frozen(&FILE, frozen), ids.load());
+        let released = b"quorate-member-ids/v1\nb2\na1\n";
+        assert_upgrades(&FILE, released, frozen);
+        for length in 0..released.len() {
+            std::fs::write(FILE.inside(folder.path()).path(), &released[..length]).unwrap();
             assert!(!is_foreign("b2"), "{length}");
         }
         ids.add(NO_ID.to_owned());

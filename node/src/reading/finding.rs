@@ -9,13 +9,21 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Start};
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::memory::MemberMemory;
-use crate::host::durable;
 
-const FILE: &str = "finding.state";
-const HEADER: &str = "quorate-finding-state/v1\n";
+const FILE: Format<(u64, DiskClass), Forget> = Format::new(
+    "finding.state",
+    Header::Checked("quorate-finding-state", 2..=2),
+    Body::Text(|(number, class)| format!("{number} {class}\n"), parse),
+    "the next reading of the disk takes its place",
+);
+
+fn parse(text: &str) -> Option<(u64, DiskClass)> {
+    let (number, class) = text.strip_suffix('\n')?.split_once(' ')?;
+    number.parse().ok().zip(class.parse().ok())
+}
 
 /// The class of a disk, and what follows from it for a normal start.
 #[derive(Debug, Clone)]
@@ -27,10 +35,7 @@ pub(crate) struct DiskCheck {
 
 /// Reads the number and class of the last finding at the gate. This call blocks.
 pub(crate) fn gate_finding(data_dir: &Path) -> Option<(u64, DiskClass)> {
-    let bytes = file::read_optional(data_dir.join(FILE), file::TEXT_BYTES_MAX).ok()??;
-    let line = std::str::from_utf8(&bytes).ok()?.strip_prefix(HEADER)?.strip_suffix('\n')?;
-    let (number, class) = line.split_once(' ')?;
-    number.parse().ok().zip(class.parse().ok())
+    FILE.inside(data_dir).read()
 }
 
 /// Classifies `disk`, which is `None` if it cannot be read, and stores a new or ended finding. This call blocks.
@@ -39,7 +44,7 @@ pub(crate) fn check_disk(
     cluster: &ClusterId,
     disk: Option<&Reading>,
 ) -> DiskCheck {
-    let mut memory = MemberMemory::load(data_dir).unwrap_or_default();
+    let mut memory = MemberMemory::load(data_dir);
     let number = memory.next_finding();
     // The agent dates a finding when it takes it up.
     memory.take_finding(gate_finding(data_dir), LogTime::MAX);
@@ -50,18 +55,31 @@ pub(crate) fn check_disk(
     if disk.is_some() && memory.was_running() && known.start() == Start::Joins {
         known.renew_finding(LogTime::MAX);
     }
-    if disk.is_some() && known.finding != memory.known().finding {
-        let text = format!("{HEADER}{number} {class}\n");
-        if let Err(why) = durable::replace(&data_dir.join(FILE), text.as_bytes()) {
-            tracing::warn!(%why, "cannot store the finding on the member's disk");
-        }
+    if disk.is_some()
+        && known.finding != memory.known().finding
+        && let Err(why) = FILE.inside(data_dir).write(&(number, class))
+    {
+        tracing::warn!(%why, "cannot store the finding on the member's disk");
     }
     DiskCheck { class, start: known.start(), known }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
+
+    #[test]
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../tests/fixtures/state-files/finding-state-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/reading-state-2/finding.state"),
+            frozen,
+        );
+    }
 
     #[test]
     fn a_gates_finding_outlasts_a_failed_reading_and_reaches_the_agent_once() {
@@ -74,10 +92,9 @@ mod tests {
         let starts =
             [None, Some(0), None, Some(900), None, Some(10)].map(|at| start(at) == Start::Allowed);
         assert_eq!(starts, [true, false, false, true, true, false]);
-        let frozen = include_str!("../../../tests/fixtures/reading-state-2/finding.state");
-        assert_eq!(std::fs::read_to_string(folder.join(FILE)).unwrap(), frozen);
+        assert_eq!(gate_finding(folder), Some((1, DiskClass::RolledBack)));
 
-        let mut memory = MemberMemory::load(folder).unwrap();
+        let mut memory = MemberMemory::load(folder);
         let taken = [(); 2].map(|()| memory.take_finding(gate_finding(folder), LogTime::MIN));
         assert_eq!((taken, memory.known().start()), ([true, false], Start::Waits));
 

@@ -12,13 +12,14 @@ use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, ReadingProb
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::{Statement as _, TextReader, TextWriter};
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
-use crate::host::durable;
-
-const FIRST_LINE: &str = "quorate-reading-state/v2";
-/// It adds the vanished data, and is written only while there is some.
-const FIRST_LINE_V3: &str = "quorate-reading-state/v3";
+const FILE: Format<MemberMemory, Forget> = Format::new(
+    "reading.state",
+    Header::Checked("quorate-reading-state", 3..=3),
+    Body::Text(MemberMemory::text, MemberMemory::parse),
+    "the member's last reading is unknown until it can be read again",
+);
 /// A member that has not participated for this long is reported as idle. An election is shorter.
 const IDLE_AFTER: Span = Span::from_secs(3);
 
@@ -486,13 +487,21 @@ impl MemberMemory {
     }
 
     pub(crate) fn path(data_dir: &Path) -> PathBuf {
-        data_dir.join("reading.state")
+        FILE.inside(data_dir).path().to_owned()
     }
 
     /// Saves it durably. This call blocks.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let first_line = if self.known.lost.is_some() { FIRST_LINE_V3 } else { FIRST_LINE };
-        let mut writer = TextWriter::start(first_line);
+        FILE.inside(data_dir).write(self)
+    }
+
+    /// Reads the saved memory; an empty one if there is none.
+    pub(crate) fn load(data_dir: &Path) -> Self {
+        FILE.inside(data_dir).read().unwrap_or_default()
+    }
+
+    fn text(&self) -> String {
+        let mut writer = TextWriter::default();
         writer
             .line("data-decision", self.data_decision)
             .line("may-fall", self.may_fall)
@@ -500,26 +509,11 @@ impl MemberMemory {
             .line("gate-findings", self.gate_findings);
         self.known.write(&mut writer);
         self.known.write_lost(&mut writer);
-        let text = writer.finish() + &self.note.as_ref().map(ReadingNote::text).unwrap_or_default();
-        durable::replace(&Self::path(data_dir), text.as_bytes())
-    }
-
-    /// Reads the saved memory; an empty one if there is none.
-    pub(crate) fn load(data_dir: &Path) -> io::Result<Self> {
-        let path = Self::path(data_dir);
-        let Some(bytes) = file::read_optional(&path, file::TEXT_BYTES_MAX)? else {
-            return Ok(Self::default());
-        };
-        let parsed = std::str::from_utf8(&bytes).ok().and_then(Self::parse);
-        parsed.ok_or_else(|| {
-            let why = format!("{} is damaged, or of a newer version", path.display());
-            io::Error::new(io::ErrorKind::InvalidData, why)
-        })
+        writer.finish() + &self.note.as_ref().map(ReadingNote::text).unwrap_or_default()
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let first_line = if text.starts_with(FIRST_LINE_V3) { FIRST_LINE_V3 } else { FIRST_LINE };
-        let (mut memory, mut reader) = Self::parse_common(text, first_line)?;
+        let (mut memory, mut reader) = Self::parse_common(text)?;
         let era = |line: &str| {
             let (incarnation, number) = line.split_once(' ')?;
             Some(Era(incarnation.parse().ok()?, number.parse().ok()?))
@@ -532,13 +526,10 @@ impl MemberMemory {
     }
 
     /// Parses the first lines and the note at the end. Returns a reader of the lines between them.
-    pub(crate) fn parse_common<'t>(
-        text: &'t str,
-        first_line: &'static str,
-    ) -> Option<(Self, TextReader<'t>)> {
+    pub(crate) fn parse_common(text: &str) -> Option<(Self, TextReader<'_>)> {
         let end = text.find(&format!("\n{}\n", ReadingNote::FIRST_LINE));
         let (head, note) = text.split_at(end.map_or(text.len(), |at| at + 1));
-        let mut reader = TextReader::start(head, first_line).ok()?;
+        let mut reader = TextReader::without_first_line(head).ok()?;
         let memory = Self {
             note: if note.is_empty() { None } else { Some(ReadingNote::parse(note).ok()?) },
             data_decision: reader.value("data-decision").ok()?,
@@ -556,6 +547,7 @@ mod tests {
     use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
     use quorate_attest::reading::data::Start;
     use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -593,23 +585,22 @@ mod tests {
 
     #[test]
     fn the_frozen_file_is_written_back_unchanged() {
-        let folder = tempfile::tempdir().unwrap();
-        let frozen = include_str!("../../../tests/fixtures/reading-state-2/reading.state");
-        MemberMemory::parse(frozen).unwrap().save(folder.path()).unwrap();
-        assert_eq!(std::fs::read_to_string(MemberMemory::path(folder.path())).unwrap(), frozen);
+        let released = include_bytes!("../../../tests/fixtures/reading-state-2/reading.state");
+        let frozen = include_bytes!("../../tests/fixtures/state-files/reading-state-v3");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(&FILE, released, frozen);
         for cut in [0, 10, 60, 120] {
-            std::fs::write(MemberMemory::path(folder.path()), &frozen[..cut]).unwrap();
-            assert!(MemberMemory::load(folder.path()).is_err(), "{cut}");
+            assert!(FILE.decode(&released[..cut]).is_err(), "{cut}");
         }
     }
 
     #[test]
     fn the_frozen_state_with_vanished_data_is_written_back_unchanged() {
-        let frozen = include_str!("../../tests/fixtures/reading-state-v3");
-        let (memory, folder) = (MemberMemory::parse(frozen).unwrap(), tempfile::tempdir().unwrap());
+        let memory = assert_frozen(
+            &FILE,
+            include_bytes!("../../tests/fixtures/state-files/reading-state-lost-v3"),
+        );
         assert_eq!(memory.known.vanished().map(|it| it.0), Some(40));
-        memory.save(folder.path()).unwrap();
-        assert_eq!(std::fs::read_to_string(MemberMemory::path(folder.path())).unwrap(), frozen);
     }
 
     #[test]
@@ -700,7 +691,7 @@ mod tests {
         }
         let folder = tempfile::tempdir().unwrap();
         memory.save(folder.path()).unwrap();
-        let known = MemberMemory::load(folder.path()).unwrap().known;
+        let known = MemberMemory::load(folder.path()).known;
         assert_eq!(known.start(), Start::Allowed, "{steps}");
         known.vanished().is_some()
     }
@@ -839,7 +830,7 @@ mod tests {
             record(&mut memory, &mut world, Attempt::Disk(data(position)));
             let folder = tempfile::tempdir().unwrap();
             memory.save(folder.path()).unwrap();
-            MemberMemory::load(folder.path()).unwrap().known.start()
+            MemberMemory::load(folder.path()).known.start()
         });
         assert_eq!(starts, [Start::Waits, Start::Waits, Start::Allowed]);
     }

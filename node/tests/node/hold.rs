@@ -138,7 +138,8 @@ async fn ending_a_hold_does_not_erase_a_concurrent_new_one() {
         assert!(scene.is_held(&world).await);
         assert_eq!(scene.journalled().await, Some(another.clone()));
         let file = fs::read_to_string(scene.file()).expect("gate.held");
-        assert_eq!(file, another.text(), "the gates know it");
+        let lines = another.text().replace("quorate-hold/v1\n", "");
+        assert!(file.ends_with(&lines), "the gates know it");
     }
 }
 

@@ -3,6 +3,7 @@
 //! Every file that is loaded into memory goes through this module, so that a wrong path is refused
 //! by its size. These calls block.
 
+pub mod durable;
 mod replace;
 pub mod reserve;
 mod saved;

@@ -4,6 +4,7 @@
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
 //! * [`guard`]: the durable record that keeps a key from signing two verdicts.
 //! * [`file`](mod@file), [`resolve`]: bounded reads, atomic writes and name lookups.
+//! * [`state_file`]: small files with a version, a checksum and a stated meaning of damage.
 //! * [`settings`]: a daemon's configuration file, and its overrides.
 //! * [`blocking`], [`task`]: blocking work and spawned tasks.
 //! * [`uptime`]: the time since this host booted.
@@ -18,6 +19,7 @@ pub mod key_file;
 pub mod pace;
 pub mod resolve;
 pub mod settings;
+pub mod state_file;
 pub mod task;
 pub mod tls;
 pub mod uptime;

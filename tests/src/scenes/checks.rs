@@ -37,7 +37,10 @@ pub(super) fn set_all(config: &Config, charter: &Charter, adapters: &Adapters, s
     drop(std::fs::remove_file(&file));
     open_checks(config, charter, adapters, true);
     let text = std::fs::read_to_string(&file).expect("checks.state");
-    std::fs::write(&file, text.replace("unconfirmed", standing)).expect("checks.state");
+    let body = text.splitn(3, '\n').last().expect("a body").replace("unconfirmed", standing);
+    let digest = quorate_attest::id::Digest::of(body.as_bytes());
+    std::fs::write(&file, format!("quorate-checks-state/v2\n{digest}\n{body}"))
+        .expect("checks.state");
     open_checks(config, charter, adapters, false);
 }
 

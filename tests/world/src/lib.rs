@@ -1,6 +1,7 @@
 //! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
 mod restore;
+pub mod state_file;
 
 use std::path::{Path, PathBuf};
 

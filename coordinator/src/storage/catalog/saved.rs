@@ -7,13 +7,12 @@ use std::path::{Path, PathBuf};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::{
-    id::Digest,
     merkle::{Head, root_at},
     number::TreeSize,
 };
 use quorate_platform::{
     blocking,
-    file::{self, Replace},
+    state_file::{Body, Forget, Format, Header},
 };
 use quorate_store::LeavesView;
 use tokio::sync::watch;
@@ -31,8 +30,8 @@ pub(crate) trait LogIndex:
 {
     /// The name of its file.
     const FILE: &'static str;
-    /// The first line of that file.
-    const HEADER: &'static [u8];
+    /// The header of that file.
+    const HEADER: Header;
 
     /// Returns the number of leaves that it covers.
     fn size(&self) -> u64;
@@ -56,16 +55,7 @@ impl<T: LogIndex> IndexFile<T> {
     /// Reads the file, if there is a usable one.
     pub(crate) fn open(data_dir: &Path) -> Self {
         let path = data_dir.join(HEADS_FOLDER).join(T::FILE);
-        let bytes = file::read_optional(&path, BYTES_MAX).transpose();
-        let found = bytes.and_then(|bytes| {
-            let found = bytes.ok().and_then(|bytes| decode::<T>(&bytes));
-            if found.is_none() {
-                let path = path.display();
-                tracing::warn!(%path, "the saved index is unreadable; indexing the whole log");
-            }
-            found
-        });
-        Self { path, found, size: 0 }
+        Self { found: format().at(&path).read(), path, size: 0 }
     }
 
     /// Skips to the index found at the start, once the tree shows that it is of this log.
@@ -90,12 +80,10 @@ impl<T: LogIndex> IndexFile<T> {
         }
         let index = T::clone(&tell.borrow());
         let head = handle.leaves().view().ok().and_then(|view| head_at(&view, index.size()));
-        let (Some(head), path) = (head, self.path.clone()) else { return };
+        let (Some(head), file) = (head, format().at(&self.path)) else { return };
         self.size = index.size();
-        let write = move || file::replace(&path, &encode(head, &index)?, Replace::DURABLE);
-        if let Ok(Err(error)) = blocking::run(write).await {
-            let path = self.path.display();
-            tracing::warn!(%path, %error, "cannot save the index; a restart takes longer");
+        if let Ok(Err(error)) = blocking::run(move || file.write(&(head, index))).await {
+            tracing::warn!(%error, "cannot save the index; a restart takes longer");
         }
     }
 }
@@ -105,39 +93,22 @@ fn head_at(view: &LeavesView, size: u64) -> Option<Head> {
     Some(Head { size, root: root_at(view, size).ok()? })
 }
 
-pub(crate) fn encode<T: LogIndex>(head: Head, index: &T) -> std::io::Result<Vec<u8>> {
-    let body = borsh::to_vec(&(head, index))?;
-    Ok([T::HEADER, Digest::of(&body).as_bytes(), &body].concat())
-}
-
-pub(crate) fn decode<T: LogIndex>(bytes: &[u8]) -> Option<(Head, T)> {
-    let (digest, body) = bytes.strip_prefix(T::HEADER)?.split_first_chunk::<32>()?;
-    (Digest::of(body).as_bytes() == digest).then(|| borsh::from_slice(body).ok())?
+pub(crate) const fn format<T: LogIndex>() -> Format<(Head, T), Forget> {
+    Format::new(T::FILE, T::HEADER, Body::BORSH, "indexing the whole log").up_to(BYTES_MAX)
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::{super::Index, *};
 
     const FROZEN: &[u8] = include_bytes!("../../../../tests/fixtures/saved-state-1/catalog.index");
 
     #[test]
     fn the_frozen_file_is_read_and_written_the_same() {
-        let (head, index) = decode::<Index>(FROZEN).unwrap();
+        let (head, index) = assert_frozen(&format::<Index>(), FROZEN);
         assert_eq!((head.size.get(), index.size, index.known["east"][&65]), (5_000, 5_000, 129));
         assert_eq!(index.late[&("east".to_owned(), 1)], [4_999]);
-        assert_eq!(encode(head, &index).unwrap(), FROZEN);
-    }
-
-    #[test]
-    fn a_changed_or_missing_byte_is_noticed() {
-        for at in 0..FROZEN.len() {
-            let mut changed = FROZEN.to_vec();
-            changed[at] ^= 1;
-            assert!(
-                decode::<Index>(&changed).is_none() && decode::<Index>(&FROZEN[..at]).is_none(),
-                "byte {at}"
-            );
-        }
     }
 }

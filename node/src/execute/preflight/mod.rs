@@ -78,11 +78,7 @@ impl Preflighter {
     /// that check-ins carry its progress. `data_dir` is the agent's data directory.
     #[must_use]
     pub fn new(executor: &Executor, link: Link, data_dir: &Path) -> Self {
-        let remembered = MemberMemory::load(data_dir).unwrap_or_else(|why| {
-            tracing::warn!(%why, "the member's last reading is unknown until it can be read again");
-            MemberMemory::default()
-        });
-        let (memory, shared) = watch::channel(remembered);
+        let (memory, shared) = watch::channel(MemberMemory::load(data_dir));
         let readings = Readings { memory: shared, ..executor.readings() };
         executor.adapters.agent().attach_readings(readings.clone());
         let (signer, adapters) = (Arc::clone(&executor.signer), executor.adapters.clone());

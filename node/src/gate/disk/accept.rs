@@ -10,23 +10,29 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use crate::config::Config;
-use crate::host::{Boot, durable};
+use crate::host::Boot;
 
-const FILE: &str = "gate.accepted";
+/// A boot, and the device and inode of a directory.
+type Mounted = (Option<Boot>, (u64, u64));
+
+const FILE: Format<Mounted, Forget> = Format::new(
+    "gate.accepted",
+    Header::Checked("quorate-accepted-disk", 1..=1),
+    Body::BORSH,
+    "run `quorate agent accept-disk` again",
+);
 /// The record of every acceptance, in the agent's data directory.
 pub const ACCEPTED_LOG: &str = "accepted-disks.log";
 /// The time for which an acceptance waits for its start. The disk may be exchanged later.
 pub const ACCEPTED_FOR: Duration = Duration::from_secs(15 * 60);
 
-/// Returns the text that accepts `directory` as it is mounted now, during this boot.
-fn text(directory: Option<&Path>) -> String {
+/// Identifies `directory` as it is mounted now, during this boot.
+fn mounted(directory: Option<&Path>) -> Mounted {
     let found = directory.and_then(|it| fs::metadata(it).ok()).map(|it| (it.dev(), it.ino()));
-    let (device, inode) = found.unwrap_or_default();
-    let boot = Boot::current();
-    let boot = boot.as_ref().map_or("-", Boot::as_str);
-    format!("quorate-accepted-disk/v1\nboot {boot}\ndirectory {device} {inode}\n")
+    (Boot::current(), found.unwrap_or_default())
 }
 
 /// Records that the caller accepts the member's present disk for one start, and then lets its gate know.
@@ -53,39 +59,43 @@ pub fn accept_disk(config: &Config, reason: &str) -> io::Result<()> {
     };
     log.write_all(format!("{entry}\n").as_bytes())?;
     log.sync_all()?;
-    durable::replace(&config.data_dir.join(FILE), text(directory).as_bytes())
+    FILE.inside(&config.data_dir).write(&mounted(directory))
 }
 
 /// Returns whether an acceptance of `directory` is waiting for its start.
 pub(super) fn is_accepted(data_dir: &Path, directory: Option<&Path>) -> bool {
-    let path = data_dir.join(FILE);
-    let age = fs::metadata(&path).and_then(|it| it.modified()).ok().map(|at| at.elapsed());
+    let file = FILE.inside(data_dir);
+    let age = fs::metadata(file.path()).and_then(|it| it.modified()).ok().map(|at| at.elapsed());
     age.is_some_and(|age| age.unwrap_or_default() < ACCEPTED_FOR)
-        && file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|it| it == text(directory))
+        && file.read() == Some(mounted(directory))
 }
 
 /// Uses an acceptance up.
 pub(super) fn spend(data_dir: &Path) -> io::Result<()> {
-    durable::remove(&data_dir.join(FILE))
+    FILE.inside(data_dir).remove()
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     #[test]
     fn the_frozen_acceptance_counts_only_with_this_boot_and_directory() {
-        let frozen = include_str!("../../../tests/fixtures/accepted-disk-v1");
+        let (earlier, elsewhere) = assert_frozen(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/state-files/accepted-disk-v1"),
+        );
+        assert_eq!(elsewhere, (2049, 131_074));
         let folder = tempfile::tempdir().unwrap();
-        let counts = |stored: &str| {
-            fs::write(folder.path().join(FILE), stored).unwrap();
+        let counts = |stored: Mounted| {
+            FILE.inside(folder.path()).write(&stored).unwrap();
             is_accepted(folder.path(), Some(folder.path()))
         };
-        let (found, boot) = (folder.path().metadata().unwrap(), Boot::current().unwrap());
-        let here = frozen.replace("2049 131074", &format!("{} {}", found.dev(), found.ino()));
-        let now =
-            |stored: &str| stored.replace("6f1c0e52-8a4d-4b7e-9c35-2d0a7be41f68", boot.as_str());
-        assert!(counts(&now(&here)));
-        assert!(!counts(&here) && !counts(&now(frozen)));
+        let found = folder.path().metadata().unwrap();
+        let here = (found.dev(), found.ino());
+        assert!(counts((Boot::current(), here)));
+        assert!(!counts((earlier, here)) && !counts((Boot::current(), elsewhere)));
     }
 }

@@ -113,7 +113,7 @@ fn stand_in_for_agent(config: &Config, adapters: &Adapters) -> Result<(), String
         quorum: Arc::new(Link::new(client)),
         view,
         clock,
-        memory: watch::channel(MemberMemory::load(&config.data_dir).unwrap_or_default()).1,
+        memory: watch::channel(MemberMemory::load(&config.data_dir)).1,
     });
     Ok(())
 }

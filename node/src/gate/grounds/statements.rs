@@ -13,21 +13,25 @@ use std::time::Duration;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::declaration::Declaration;
 use quorate_attest::history::History;
-use quorate_attest::id::{Digest, ProposalId};
+use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::Epoch;
 use quorate_attest::offline_start::STATEMENT_LIFETIME;
 use quorate_attest::proposal::Proposal;
 use quorate_platform::blocking;
-use quorate_platform::file;
+use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 
 use super::Uptime;
-use crate::host::{Boot, durable};
+use crate::host::Boot;
 
-/// The file's first line. The second is the digest of the rest.
-const HEADER: &str = "quorate-peer-statements/v1\n";
-const BYTES_MAX: u64 = 4 << 20;
+const FILE: Format<Record, AssumeSafe> = Format::new(
+    "peer.statements",
+    Header::Checked("quorate-peer-statements", 1..=1),
+    Body::BORSH,
+    "this agent gives no peer statements; delete the file when no declaration is open",
+)
+.up_to(4 << 20);
 /// The lifetime assumed for statements whose record is damaged: their charter's skew is unknown.
 const UNKNOWN_LIFETIME_MS: u64 = 60_000;
 
@@ -88,7 +92,7 @@ impl Statements {
     /// Opens the record of the agent whose data directory is `data_dir`.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
-        Self { path: data_dir.join("peer.statements"), uptime: Uptime::system() }
+        Self { path: FILE.inside(data_dir).path().to_owned(), uptime: Uptime::system() }
     }
 
     /// Replaces the clock, for simulations.
@@ -177,21 +181,22 @@ impl Statements {
         let mut options = OpenOptions::new();
         options.create(true).truncate(false).write(true).mode(0o600);
         let file = options.open(self.path.with_extension("lock"));
-        file.and_then(|file| file.lock().map(|()| file)).map_err(|why| self.failed("lock", &why))
+        file.and_then(|file| file.lock().map(|()| file)).map_err(|why| {
+            let path = self.path.display();
+            let message = format!("cannot lock {path}: {why}; check the disk and its permissions");
+            io::Error::new(why.kind(), message)
+        })
     }
 
     fn read(&self) -> io::Result<Record> {
-        let bytes =
-            file::read_optional(&self.path, BYTES_MAX).map_err(|why| self.failed("read", &why))?;
-        let Some(bytes) = bytes else { return Ok(Record::default()) };
-        if let Some(record) = decode(&bytes) {
-            return Ok(record);
+        match FILE.at(&self.path).read()? {
+            Found::Missing => Ok(Record::default()),
+            Found::Intact(record) => Ok(record),
+            Found::Damaged => self.replace_damaged(),
         }
-        tracing::error!(
-            path = %self.path.display(),
-            "the record of peer statements is empty or damaged, so this agent gives none; delete the \
-             file when no declaration is open"
-        );
+    }
+
+    fn replace_damaged(&self) -> io::Result<Record> {
         // Written back at once, so that the unknown statements' lifetime runs from now.
         let (boot, signed_ms) = (Boot::current(), self.now_ms()?);
         let given = Some(LastStatement { boot, signed_ms, lifetime_ms: UNKNOWN_LIFETIME_MS });
@@ -200,17 +205,7 @@ impl Statements {
     }
 
     fn write(&self, record: &Record) -> io::Result<()> {
-        let body = borsh::to_vec(record)?;
-        let mut bytes = format!("{HEADER}{}\n", Digest::of(&body)).into_bytes();
-        bytes.extend(body);
-        durable::replace(&self.path, &bytes).map_err(|why| self.failed("write", &why))
-    }
-
-    fn failed(&self, operation: &str, why: &io::Error) -> io::Error {
-        let path = self.path.display();
-        let message =
-            format!("cannot {operation} {path}: {why}; check the disk and its permissions");
-        io::Error::new(why.kind(), message)
+        FILE.at(&self.path).write(record)
     }
 }
 
@@ -250,10 +245,18 @@ impl LockedRecord<'_> {
     }
 }
 
-fn decode(bytes: &[u8]) -> Option<Record> {
-    let rest = bytes.strip_prefix(HEADER.as_bytes())?;
-    let (digest, body) = rest.split_at(rest.iter().position(|byte| *byte == b'\n')?);
-    let body = body.get(1..)?;
-    (digest == Digest::of(body).to_string().as_bytes()).then_some(())?;
-    borsh::from_slice(body).ok()
+#[cfg(test)]
+mod tests {
+    use quorate_world::state_file::assert_frozen;
+
+    use super::*;
+
+    #[test]
+    fn the_frozen_file_opens() {
+        let record = assert_frozen(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/state-files/peer-statements-v1"),
+        );
+        assert_eq!((record.given.unwrap().lifetime_ms, record.log_size), (12_000, 7));
+    }
 }

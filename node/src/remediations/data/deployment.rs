@@ -11,13 +11,14 @@ use quorate_attest::id::Origin;
 use quorate_attest::number::Incarnation;
 use quorate_attest::signed::Signed;
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 use serde::{Deserialize, Serialize};
 
 use super::BackupError;
 use super::error::disk;
-use crate::host::durable;
 
-const FILE: &str = "backups.json";
+const FILE: Format<LogFacts, Forget> =
+    Format::new("backups.json", Header::None, Body::JSON, "the agent writes it again");
 
 /// The agent's knowledge of the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,14 +43,11 @@ pub(crate) struct Deployment {
 impl Deployment {
     /// Returns the facts that the agent has recorded. It replaces a damaged file.
     pub(crate) fn facts(&self) -> LogFacts {
-        let bytes = file::read(self.data_dir.join(FILE), file::TEXT_BYTES_MAX);
-        bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+        FILE.inside(&self.data_dir).read().unwrap_or_default()
     }
 
     pub(crate) fn record(&self, facts: &LogFacts) -> Result<(), BackupError> {
-        let path = self.data_dir.join(FILE);
-        let bytes = serde_json::to_vec(facts).map_err(std::io::Error::other);
-        bytes.and_then(|bytes| durable::replace(&path, &bytes)).map_err(disk("write", &path))
+        FILE.inside(&self.data_dir).write(facts).map_err(|why| BackupError::Failed(why.to_string()))
     }
 
     /// Returns the origin of the first charter; `None` without a pinned charter.

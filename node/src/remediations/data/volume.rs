@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::shell;
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::BackupError;
 use crate::host::disk_identity::resolved;
-use crate::host::durable;
 
 const CONFIGURED: &str = "/etc/fstab";
 const MOUNTED: &str = "/proc/self/mounts";
@@ -18,7 +18,12 @@ const TABLE_BYTES_MAX: u64 = 16 << 20;
 /// The file that marks a folder of backups, in which only retention may delete.
 pub(super) const MARKER: &str = ".quorate-backups";
 /// The file in the agent's data directory that names the folder to which it has written backups.
-const USED: &str = "backups.store";
+const USED: Format<OsString, Forget> = Format::new(
+    "backups.store",
+    Header::None,
+    Body::Bytes(|path| Ok(path.clone().into_vec()), |bytes| Some(OsString::from_vec(bytes.into()))),
+    "the next backup writes it again",
+);
 
 /// Returns the mount points of a table in the format of fstab(5).
 fn mount_points(table: &[u8]) -> Vec<PathBuf> {
@@ -94,22 +99,15 @@ pub(super) fn check_creatable(store: &Path) -> Result<(), BackupError> {
 }
 
 fn is_used(store: &Path, data_dir: &Path) -> bool {
-    let used = file::read(data_dir.join(USED), file::TEXT_BYTES_MAX);
-    used.is_ok_and(|used| used == store.as_os_str().as_encoded_bytes())
+    USED.inside(data_dir).read().is_some_and(|used| used == store.as_os_str())
 }
 
 /// Remembers that `store` holds backups.
 pub(super) fn note_used(store: &Path, data_dir: &Path) {
-    if is_used(store, data_dir) || !store.join(MARKER).exists() {
-        return;
-    }
-    let path = data_dir.join(USED);
-    match durable::replace(&path, store.as_os_str().as_encoded_bytes()) {
-        // Root may run the command line for an agent with a user of its own.
-        Ok(()) => {
-            std::fs::File::open(&path).iter().for_each(|it| file::give_to_owner(it, data_dir))
-        }
-        Err(error) => tracing::warn!(path = %path.display(), %error, "cannot write it"),
+    if store.join(MARKER).exists()
+        && let Err(error) = USED.inside(data_dir).write_if_changed(&store.into())
+    {
+        tracing::warn!(%error, "the store's volume may go missing unnoticed");
     }
 }
 

@@ -247,7 +247,7 @@ impl Isolate {
         let allow = move || returning::allow(&data_dir, &proposal);
         let allowed =
             quorate_platform::blocking::run(allow).await.map_err(|why| why.to_string())?;
-        allowed.map_err(|why| format!("cannot write gate.return: {why}"))?;
+        allowed.map_err(|why| why.to_string())?;
         let service = self.service()?;
         if service.is_starting_or_running().await { Ok(()) } else { service.start().await }
     }

@@ -57,7 +57,7 @@ impl LedgerAdapter {
             return None;
         }
         let state = self.state.clone();
-        let last = blocking::run(move || Some(MemberMemory::load(&state).ok()?.note()?.clone()));
+        let last = blocking::run(move || MemberMemory::load(&state).note().cloned());
         let last = last.await.ok().flatten().map(|note| note.reading);
         let last_role =
             last.filter(|it| it.role.is_some() || it.position > Some(0)).map(|it| it.role);

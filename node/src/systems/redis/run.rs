@@ -9,19 +9,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use quorate_platform::{blocking, file, task};
+use quorate_platform::state_file::{Body, Forget, Format, Header};
+use quorate_platform::{blocking, task};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use walkdir::{DirEntry, WalkDir};
 
 use super::info::Info;
 use super::settings::Settings;
-use crate::host::{Boot, durable};
+use crate::host::Boot;
 use crate::member::footprint::is_own_folder;
 use crate::transport::Server;
 
-const FILE: &str = "member.redis";
-const HEADER: &str = "quorate-redis-run/v1\n";
+const FILE: Format<Run, Forget> = Format::new(
+    "member.redis",
+    Header::Checked("quorate-redis-run", 1..=1),
+    Body::Text(Run::text, |text| Some(Run::parse(text))),
+    "the settings of Redis's last run are unknown until it has run again",
+);
 const FSYNC: &str = "appendfsync";
 const PAUSES_FSYNC: &str = "no-appendfsync-on-rewrite";
 const ASKED: [&str; 6] =
@@ -58,22 +63,21 @@ impl Run {
 
     /// Reads it from the agent's directory `state`. This call blocks.
     pub(super) fn load(state: &Path) -> Option<Self> {
-        Self::parse(&file::read_text(state.join(FILE), file::TEXT_BYTES_MAX).ok()?)
+        FILE.inside(state).read()
     }
 
-    fn parse(text: &str) -> Option<Self> {
-        let pairs = text.strip_prefix(HEADER)?.lines().filter_map(|line| line.split_once(' '));
-        Some(Self(Settings(pairs.map(|(name, value)| (name.into(), value.into())).collect())))
+    pub(super) fn store(&self, state: &Path) -> io::Result<()> {
+        if is_own_folder(state) { FILE.inside(state).write_if_changed(self) } else { Ok(()) }
     }
 
-    fn store(&self, state: &Path) -> io::Result<()> {
-        if !is_own_folder(state) || Self::load(state).as_ref() == Some(self) {
-            return Ok(());
-        }
+    pub(super) fn parse(text: &str) -> Self {
+        let pairs = text.lines().filter_map(|line| line.split_once(' '));
+        Self(Settings(pairs.map(|(name, value)| (name.into(), value.into())).collect()))
+    }
+
+    fn text(&self) -> String {
         let Self(Settings(lines)) = self;
-        let text =
-            lines.iter().fold(HEADER.to_owned(), |text, (name, it)| text + name + " " + it + "\n");
-        durable::replace(&state.join(FILE), text.as_bytes())
+        lines.iter().map(|(name, value)| format!("{name} {value}\n")).collect()
     }
 
     pub(super) fn ended(&self) -> Option<Duration> {
@@ -166,20 +170,22 @@ fn end(state: &Path, log: Option<&Path>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::assert_frozen;
+
     use super::*;
 
     fn run(lines: &str) -> Run {
-        Run::parse(&format!("quorate-redis-run/v1\nappendonly yes\n{lines}\n")).unwrap()
+        Run::parse(&format!("appendonly yes\n{lines}\n"))
     }
 
     #[test]
     fn the_frozen_run_is_understood_and_written_back_unchanged() {
-        let frozen = include_str!("../../../tests/fixtures/redis-run-v1");
-        let (run, state) = (Run::parse(frozen).unwrap(), tempfile::tempdir().unwrap());
+        let run = assert_frozen(
+            &FILE,
+            include_bytes!("../../../tests/fixtures/state-files/redis-run-v1"),
+        );
         assert_eq!(run.ended(), Some(Duration::from_secs(1_700_000_000)));
         assert!(run.0.is_replica() && run.0.get("dir") == Some("/var/lib/redis data"));
-        run.store(state.path()).unwrap();
-        assert_eq!(std::fs::read_to_string(state.path().join(FILE)).unwrap(), frozen);
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl Saved {
 
 /// Returns the stored mark, if the member was last read as a primary with saved data. This call blocks.
 pub(super) fn guarded_mark(data_dir: &Path) -> Option<Mark> {
-    let memory = MemberMemory::load(data_dir).ok()?;
+    let memory = MemberMemory::load(data_dir);
     let KnownData { mark, replication, .. } = memory.known();
     mark.clone().filter(|_| *replication == Replication::Primary)
 }
@@ -54,9 +54,7 @@ pub(super) fn guarded_mark(data_dir: &Path) -> Option<Mark> {
 /// Returns whether `directory` has files to load that nobody is still copying back. This call blocks.
 pub(super) fn holds_data(directory: &Path, settings: &Settings, data_dir: &Path) -> bool {
     let bytes = settings.bytes_in(directory);
-    if bytes > 0
-        && MemberMemory::load(data_dir).is_ok_and(|memory| memory.known().finding.is_some())
-    {
+    if bytes > 0 && MemberMemory::load(data_dir).known().finding.is_some() {
         std::thread::sleep(SETTLE);
     }
     bytes > 0 && bytes == settings.bytes_in(directory)

@@ -197,8 +197,7 @@ mod tests {
         settings.set("appendonly", Some("yes"));
         let write = |name: &str, bytes: &[u8]| std::fs::write(root.join(name), bytes).unwrap();
         let kept = |more: &str| {
-            let run = format!("quorate-redis-run/v1\nappendonly yes\nboot earlier\n{more}");
-            write("member.redis", run.as_bytes());
+            Run::parse(&format!("appendonly yes\nboot earlier\n{more}")).store(root).unwrap();
             let footprint = Footprint::new(root, Writing::Flushes);
             by_log((&settings, Some(root)), root, &footprint).map(|it| it.0.position)
         };

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::{mutant, terminal};
+use quorate_platform::state_file::{Format, Refuse};
 
 use super::adapter::FileAdapter;
 use super::installation::{ASK, Installation};
@@ -10,12 +11,13 @@ use super::parse::{Parsed, Section};
 use super::placeholder::{OF_MEMBER, Values};
 use super::script::Script;
 use crate::host::disk_identity::resolved;
-use crate::host::other_data::{IN_BACKUP, OtherData};
+use crate::host::other_data::{self, IN_BACKUP, OtherData};
 use crate::member::copies::Copies;
 
 /// The file in the agent's data directory that lists the further directories which have held data.
 /// Being empty does not show a loss by itself, because a log may begin only with the first write.
-const FILLED: &str = "system.directories";
+const FILLED: Format<Vec<OtherData>, Refuse> =
+    other_data::list("system.directories", "check the member's volumes, and remove it");
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DirectoryCommands {
@@ -108,20 +110,16 @@ impl Installation {
     }
 
     fn filled(&self) -> Result<Vec<OtherData>, String> {
-        let path = self.state.join(FILLED);
-        OtherData::load(&path).map_err(|why| {
-            format!(
-                "cannot read {}: {why}; check the member's volumes, and remove it",
-                path.display()
-            )
-        })
+        FILLED
+            .inside(&self.state)
+            .read()
+            .map(Option::unwrap_or_default)
+            .map_err(|why| why.to_string())
     }
 
     /// Replaces the list of the directories that have held data.
     pub(super) fn set_filled(&self, list: &[OtherData]) -> Result<(), String> {
-        let path = self.state.join(FILLED);
-        OtherData::save(&path, list)
-            .map_err(|why| format!("cannot write {}: {why}", path.display()))
+        OtherData::save(FILLED.inside(&self.state).path(), list).map_err(|why| why.to_string())
     }
 
     /// Adds those of a participating member's directories that hold data. None is dropped here, because
@@ -150,7 +148,7 @@ impl Installation {
             "a part of its data is gone from {}; mount that volume, or rejoin the member. To go on \
              without that part, remove {}",
             other.path.display(),
-            self.state.join(FILLED).display()
+            FILLED.inside(&self.state).path().display()
         ))
     }
 

@@ -9,11 +9,10 @@ use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::Mutex;
 
-use super::known_files::{Entries, KnownFiles, Listing};
+use super::known_files::{Entries, FILE, KnownFiles, Listing};
 use crate::action::LIMIT;
 use crate::observe::own_ids::history_of;
 
-const FILE: &str = "system.files";
 /// The longest time for which the end of the newest log is known only in memory.
 const SAVE_SECONDS: i64 = 30;
 /// A member cannot replace all of its files by itself in this time.
@@ -63,7 +62,7 @@ impl State {
     fn load(&mut self) {
         // Removing the file makes the agent accept the disk as it is.
         if self.stored.is_none() || !self.path.exists() {
-            self.known = KnownFiles::load(&self.path);
+            self.known = FILE.at(&self.path).read().unwrap_or_default();
             self.stored = Some(self.known.clone());
         }
     }
@@ -77,7 +76,7 @@ impl State {
         if self.stored.as_ref().is_some_and(is_current) {
             return;
         }
-        match self.known.save(&self.path) {
+        match FILE.at(&self.path).write(&self.known) {
             Ok(()) => self.stored = Some(self.known.clone()),
             Err(why) => tracing::warn!(%why, "wrong files of the member may go unnoticed"),
         }
@@ -137,7 +136,7 @@ pub(super) struct FileWatch(Arc<Mutex<State>>);
 
 impl FileWatch {
     pub(super) fn new(data_dir: &Path) -> Self {
-        let (path, known) = (data_dir.join(FILE), KnownFiles::default());
+        let (path, known) = (FILE.inside(data_dir).path().to_owned(), KnownFiles::default());
         let state = State { path, known, stored: None, listed: None, stop: None, fault: None };
         Self(Arc::new(Mutex::new(state)))
     }

@@ -4,12 +4,14 @@
 use std::path::Path;
 
 use quorate_attest::number::FencingToken;
-use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
-use crate::host::durable;
-
-const FILE: &str = "system.list";
-const HEADER: &str = "quorate-system-list/v1\n";
+const FILE: Format<Followed, Forget> = Format::new(
+    "system.list",
+    Header::Checked("quorate-system-list", 2..=2),
+    Body::Text(|it| it.line(), Followed::parse),
+    "the agent compares the member's list again",
+);
 
 /// Later states compare higher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,42 +24,50 @@ pub(super) enum Followed {
 }
 
 impl Followed {
-    /// A missing or damaged file only makes the agent compare the list again.
     pub(super) fn read(data_dir: &Path) -> Self {
-        let text = file::read_text(data_dir.join(FILE), file::TEXT_BYTES_MAX).unwrap_or_default();
-        match text.strip_prefix(HEADER).and_then(|line| line.strip_suffix('\n')) {
-            Some("updating") => Self::Updating,
-            line => line.and_then(|token| token.parse().ok()).map_or(Self::Nothing, Self::Rejoin),
-        }
+        FILE.inside(data_dir).read().unwrap_or(Self::Nothing)
     }
 
     pub(super) fn write(self, data_dir: &Path) -> Result<(), String> {
-        let text = match self {
-            Self::Nothing => format!("{HEADER}-\n"),
-            Self::Updating => format!("{HEADER}updating\n"),
-            Self::Rejoin(token) => format!("{HEADER}{token}\n"),
-        };
-        let path = data_dir.join(FILE);
-        durable::replace(&path, text.as_bytes())
-            .map_err(|why| format!("cannot write {}: {why}", path.display()))
+        FILE.inside(data_dir).write(&self).map_err(|why| why.to_string())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        match text.strip_suffix('\n')? {
+            "-" => Some(Self::Nothing),
+            "updating" => Some(Self::Updating),
+            token => token.parse().ok().map(Self::Rejoin),
+        }
+    }
+
+    fn line(self) -> String {
+        match self {
+            Self::Nothing => "-\n".to_owned(),
+            Self::Updating => "updating\n".to_owned(),
+            Self::Rejoin(token) => format!("{token}\n"),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
 
     #[test]
-    fn the_frozen_file_opens_and_is_written_back_unchanged() {
-        let frozen = include_str!("../../../tests/fixtures/system-list-v1");
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../../tests/fixtures/state-files/system-list-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(&FILE, include_bytes!("../../../tests/fixtures/system-list-v1"), frozen);
+    }
+
+    #[test]
+    fn each_state_is_read_back() {
         let folder = tempfile::tempdir().unwrap();
-        let (folder, path) = (folder.path(), folder.path().join(FILE));
-        std::fs::write(&path, frozen).unwrap();
-        Followed::read(folder).write(folder).unwrap();
-        assert_eq!(std::fs::read_to_string(&path).unwrap(), frozen);
         for state in [Followed::Updating, Followed::Nothing] {
-            state.write(folder).unwrap();
-            assert_eq!(Followed::read(folder), state);
+            state.write(folder.path()).unwrap();
+            assert_eq!(FILE.inside(folder.path()).read(), Some(state));
         }
     }
 }

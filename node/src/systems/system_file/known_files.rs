@@ -5,18 +5,24 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use data_encoding::HEXLOWER;
 use quorate_attest::mutant;
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 use serde::{Deserialize, Serialize};
 
-use crate::host::durable;
-
-const HEADER: &str = "quorate-system-files/v1\n";
+/// Damage gives an empty memory, so that it never keeps an intact member from starting.
+pub(super) const FILE: Format<KnownFiles, Forget> = Format::new(
+    "system.files",
+    Header::Checked("quorate-system-files", 2..=2),
+    Body::JSON,
+    "wrong files of the member go unnoticed until it has run again",
+)
+.up_to(file::SYSTEM_BYTES_MAX);
 /// Older files are forgotten, and are then not compared.
 const FILES_MAX: usize = 64;
 /// The length of the beginning of a log that identifies it.
@@ -125,17 +131,6 @@ pub(super) struct KnownFiles {
 }
 
 impl KnownFiles {
-    /// A missing or damaged file gives an empty memory, so that it never keeps an intact member from starting.
-    pub(super) fn load(path: &Path) -> Self {
-        let bytes = file::read(path, file::TEXT_BYTES_MAX).unwrap_or_default();
-        let json = bytes.strip_prefix(HEADER.as_bytes()).unwrap_or_default();
-        serde_json::from_slice(json).unwrap_or_default()
-    }
-
-    pub(super) fn save(&self, path: &Path) -> io::Result<()> {
-        durable::replace(path, format!("{HEADER}{}\n", serde_json::to_string(self)?).as_bytes())
-    }
-
     pub(super) const fn is_empty(&self) -> bool {
         self.files.is_empty()
     }
@@ -287,18 +282,17 @@ impl KnownFiles {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
 
     #[test]
-    fn the_frozen_file_is_written_back_unchanged_and_a_damaged_one_is_empty() {
-        let frozen = include_str!("../../../tests/fixtures/system-files-v1");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("system.files");
-        fs::write(&path, frozen).unwrap();
-        KnownFiles::load(&path).save(&path).unwrap();
-        assert_eq!(fs::read_to_string(&path).unwrap(), frozen);
-        fs::write(&path, &frozen[..frozen.len() - 2]).unwrap();
-        assert_eq!(KnownFiles::load(&path), KnownFiles::default());
+    fn the_frozen_files_open() {
+        let frozen = include_bytes!("../../../tests/fixtures/state-files/system-files-v2");
+        assert_frozen(&FILE, frozen);
+        assert_upgrades(&FILE, include_bytes!("../../../tests/fixtures/system-files-v1"), frozen);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::start::StartKind;
 use quorate_attest::{mutant, terminal};
 use quorate_platform::file;
+use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::installation::{ASK, Installation, SystemTable};
 use super::pending::Pending;
@@ -18,12 +19,16 @@ use super::settings::SystemFile;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
 use crate::host::program::QUOTED_CHARS_MAX;
-use crate::host::{GateConfig, Place, durable};
+use crate::host::{GateConfig, Place};
 
 /// A file in the agent's data directory. It records that the last effective start alone has left
 /// a setting which `[alone] detect` finds, such as a member list with one entry.
-const LASTING: &str = "system.alone";
-const LASTING_TEXT: &[u8] = b"quorate-system-alone/v1\n";
+const LASTING: Format<(), Forget> = Format::new(
+    "system.alone",
+    Header::Unchecked("quorate-system-alone", 1),
+    Body::Text(|()| String::new(), |text| text.is_empty().then_some(())),
+    "the survivor does not start with the setting of its start alone",
+);
 
 /// The reason why a system file forbids an ordinary start.
 #[derive(Debug)]
@@ -164,21 +169,19 @@ impl Installation {
     /// no second cluster while every other gate is closed (*one-survivor*).
     pub(super) fn stays_alone(&self, log: &History) -> bool {
         (self.is_only_member(log) || mutant::is("former-survivor-stays-alone"))
-            && file::read(self.state.join(LASTING), file::LINE_BYTES_MAX)
-                .is_ok_and(|text| text == LASTING_TEXT)
+            && LASTING.inside(&self.state).read().is_some()
     }
 
     /// Records whether the start alone that has just worked has left such a setting.
     pub(super) async fn note_lasting_setting(&self, values: &Values) {
-        let path = self.state.join(LASTING);
+        let file = LASTING.inside(&self.state);
         let noted = match self.detect(values).await {
-            Ok(None) if path.exists() => std::fs::remove_file(&path),
-            Ok(None) => Ok(()),
+            Ok(None) => file.remove(),
             // One failure of the command must not lock the only member out.
-            Ok(Some(_)) | Err(_) => durable::replace(&path, LASTING_TEXT),
+            Ok(Some(_)) | Err(_) => file.write(&()),
         };
         if let Err(why) = noted {
-            tracing::warn!(%why, path = %path.display(), "the survivor's next start may be refused");
+            tracing::warn!(%why, "the survivor's next start may be refused");
         }
     }
 

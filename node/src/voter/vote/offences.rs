@@ -12,9 +12,12 @@ use quorate_attest::history::{End, History};
 use quorate_attest::id::{ClusterId, Digest, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
-use quorate_platform::file::{self, Replace};
+use quorate_platform::state_file::{Body, Format, Header, Refuse};
 use serde::{Deserialize, Serialize};
 
+/// The file is one JSON document, which states its version itself.
+const FILE: Format<Document, Refuse> =
+    Format::new("offences.json", Header::None, Body::JSON, "restore or delete it");
 /// The version of the file's format.
 const VERSION: u32 = 1;
 /// The most entries. A further one replaces the oldest.
@@ -53,20 +56,17 @@ pub(super) struct Offences {
 impl Offences {
     /// Reads the file; a missing one is empty.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let unreadable = |why: String| {
-            format!("restore or delete {}, which cannot be read: {why}", path.display())
-        };
-        let bytes = file::read_optional(path, file::TEXT_BYTES_MAX);
-        let Some(bytes) = bytes.map_err(|why| unreadable(why.to_string()))? else {
-            return Ok(Self { path: path.to_owned(), entries: Vec::new() });
-        };
-        match serde_json::from_slice::<Document>(&bytes) {
-            Ok(Document { version: VERSION, offences }) => {
-                Ok(Self { path: path.to_owned(), entries: offences })
+        let entries = match FILE.at(path).read().map_err(|why| why.to_string())? {
+            None => Vec::new(),
+            Some(Document { version: VERSION, offences }) => offences,
+            Some(Document { version, .. }) => {
+                return Err(format!(
+                    "{} has version {version}; restore or delete it",
+                    path.display()
+                ));
             }
-            Ok(Document { version, .. }) => Err(unreadable(format!("it has version {version}"))),
-            Err(why) => Err(unreadable(why.to_string())),
-        }
+        };
+        Ok(Self { path: path.to_owned(), entries })
     }
 
     /// Refuses `offence` if a proposal for it other than `own` was decided, or still may be.
@@ -134,10 +134,9 @@ impl Offences {
         self.entries.retain(|entry| entry.offence != new.offence || is_open(entry));
         self.entries.push(new);
         let offences = self.entries.split_off(self.entries.len().saturating_sub(ENTRIES_MAX));
-        let bytes = serde_json::to_vec(&Document { version: VERSION, offences });
-        let written = bytes.map_err(std::io::Error::from);
-        let written = written.and_then(|bytes| file::replace(&self.path, &bytes, Replace::DURABLE));
-        written.map_err(|why| format!("cannot write {}: {why}", self.path.display()))
+        FILE.at(&self.path)
+            .write(&Document { version: VERSION, offences })
+            .map_err(|why| why.to_string())
     }
 }
 

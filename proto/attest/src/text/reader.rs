@@ -40,6 +40,17 @@ pub struct TextReader<'a> {
 impl<'a> TextReader<'a> {
     /// Checks the bytes of every line, and the first line.
     pub fn start(text: &'a str, first_line: &'static str) -> Result<Self, TextError> {
+        let Self { lines, .. } = Self::without_first_line(text)?;
+        let found = lines.first().copied().unwrap_or_default();
+        if found != first_line {
+            let found = found.chars().take(64).collect();
+            return Err(TextError::FirstLine { expected: first_line, found });
+        }
+        Ok(Self { lines, next: 1 })
+    }
+
+    /// Checks the bytes of every line of a text that begins with a `key value` line.
+    pub fn without_first_line(text: &'a str) -> Result<Self, TextError> {
         if !text.ends_with('\n') {
             return Err(TextError::NoFinalLineFeed);
         }
@@ -54,12 +65,7 @@ impl<'a> TextReader<'a> {
                 return Err(TextError::ForeignByte { line: index + 1, byte });
             }
         }
-        let found = lines.first().copied().unwrap_or_default();
-        if found != first_line {
-            let found = found.chars().take(64).collect();
-            return Err(TextError::FirstLine { expected: first_line, found });
-        }
-        Ok(Self { lines, next: 1 })
+        Ok(Self { lines, next: 0 })
     }
 
     /// Reads the line `key` and its value.

@@ -5,8 +5,8 @@ use std::fmt::{Display, Result, Write as _};
 use super::Statement;
 use crate::note::SignatureLine;
 
-/// Writes `key value` lines.
-#[derive(Debug)]
+/// Writes `key value` lines. The default has no first line.
+#[derive(Debug, Default)]
 pub struct TextWriter {
     text: String,
 }

@@ -34,7 +34,7 @@ stays_stopped 'n1, n2 and n3 were'
 
 # An orderly reboot stops members in the same way. It is simulated by changing the recorded boot id.
 stop prod/coordinator-{1,2,3} prod/agent-n{1,2,3}
-sed -i '2s/^/earlier-/' prod/agent-n?/data/member.run
+edit_state '1s/^/earlier-/' prod/agent-n?/data/member.run
 start_daemons
 write 1 after-reboot
 eventually healthy 3

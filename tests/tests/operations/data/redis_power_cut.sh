@@ -28,7 +28,7 @@ boot_after() {
     kill "-$1" "${PIDS[prod/agent-n1]}"
     wait "${PIDS[prod/agent-n1]}" || true
     kill_member 1 "$1"
-    sed -i 's/^boot .*/boot earlier/' "$RUN"
+    edit_state 's/^boot .*/boot earlier/' "$RUN"
     start_agents 1
 }
 give_up() {

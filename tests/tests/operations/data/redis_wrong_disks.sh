@@ -78,7 +78,7 @@ everywhere logged
 cp -r redis1 earlier
 redis_at 1 set key newer
 everywhere newer
-eventually grep -q " $(stat -c %s redis1/appendonlydir/*.incr.aof) " prod/agent-n1/data/member.files
+eventually grep -q "\"bytes\":$(stat -c %s redis1/appendonlydir/*.incr.aof)," prod/agent-n1/data/member.files
 kill_member 1
 mv redis1/appendonlydir own-log
 cp -r earlier/appendonlydir redis1

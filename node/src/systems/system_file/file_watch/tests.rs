@@ -52,7 +52,7 @@ async fn play(story: &str) -> Option<String> {
                 fault = watch.judge(listing(&data, ""), words[1].parse().ok()).await;
             }
             "new-agent" => watch = FileWatch::new(folder.path()),
-            "accept" => fs::remove_file(folder.path().join(FILE)).unwrap(),
+            "accept" => fs::remove_file(FILE.inside(folder.path()).path()).unwrap(),
             unknown => panic!("{unknown}"),
         }
     }
