@@ -432,17 +432,22 @@ impl Gate {
         // only on what its running agent has heard.
         let is_current =
             has_agent || !self.config.is_fenceable() || mutant::is("fenced-gate-trusts-cache");
-        let cause = if let Err(ahead) = known.check_dates(now) {
-            match self.judge(Err(ahead), place, now) {
-                Ok(warning) => return Ok((View::default(), warning, None)),
-                Err(cause) => cause,
+        let judged = if let Err(source) = known.check_dates(now) {
+            // A head that is dated ahead counts as outdated. Its log still says who is dead or isolated,
+            // and whether the gate fails open.
+            let ahead = Refusal::NothingKnown { cluster: self.who.cluster.clone(), source };
+            match self.judge(Ok(&known), place, LogTime::MAX) {
+                Ok(Some(_)) => Ok(Some(ahead)),
+                Ok(None) | Err(Refusal::Stale { .. }) => Err(ahead),
+                Err(other) => Err(other),
             }
         } else {
             known.is_heard &= is_current;
-            match self.judge(Ok(&known), place, now) {
-                Ok(warning) => return Ok((known.view, warning, None)),
-                Err(cause) => cause,
-            }
+            self.judge(Ok(&known), place, now)
+        };
+        let cause = match judged {
+            Ok(warning) => return Ok((known.view, warning, None)),
+            Err(cause) => cause,
         };
         if !known.view.history().is_some_and(|log| log.charter().is_v2()) {
             return Err(cause);

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::common::test_gate::{GateMode, TestGate};
 use crate::common::world::{World, note_signer};
-use quorate_attest::charter::Gate as Fails;
+use quorate_attest::charter::{Charter, Gate as Fails};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -20,16 +20,18 @@ use quorate_node::log::trust::{Anchor, Trust, TrustRefused};
 
 const MAX_AGE: Span = Span::from_secs(600);
 
-fn open_gates(world: &mut World) {
+fn amend_gates(world: &mut World, fails: Fails) -> Signed<Charter> {
     let mut charter = world.history.charter().clone();
     charter.epoch = charter.epoch.next().expect("an epoch");
     charter.previous = Some(world.history.charter_id());
     for cluster in &mut charter.cluster {
-        cluster.gate = Fails::Open;
+        cluster.gate = fails;
     }
     let operators = ["ana", "ben", "chen"].map(|id| note_signer("operator", id));
     let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
-    world.append(&Leaf::Charter(Signed::new(charter, lines)));
+    let signed = Signed::new(charter, lines);
+    world.append(&Leaf::Charter(signed.clone()));
+    signed
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,7 +133,7 @@ async fn an_old_head_closes_the_gate_unless_the_charter_says_it_fails_open() {
     for fails in [Fails::Closed, Fails::Open] {
         let mut world = World::new();
         if fails == Fails::Open {
-            open_gates(&mut world);
+            let _amended = amend_gates(&mut world, fails);
         }
         let mut gate = TestGate::open(&world, "n1", "").await;
         gate.now = world.now.saturating_add(MAX_AGE);
@@ -149,6 +151,33 @@ async fn an_old_head_closes_the_gate_unless_the_charter_says_it_fails_open() {
             gate.close().await;
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clock_that_is_behind_does_not_bring_back_a_pinned_charter_that_fails_open() {
+    let mut world = World::new();
+    let (pinned, yesterday) = (amend_gates(&mut world, Fails::Open), world.now);
+    world.advance(Span::from_secs(86_400));
+    let decide = async |world: &World| {
+        let mut gate = TestGate::open(world, "n2", "").await;
+        gate.close().await;
+        fs::write(gate.directory.path().join("charter.leaf"), pinned.to_bytes()).expect("a pin");
+        gate.now = yesterday;
+        gate.decide(GateMode::Ordinary).await
+    };
+    let allowed = decide(&world).await.expect("it fails open");
+    assert!(allowed.as_of.is_some(), "its log was judged");
+
+    let _amended = amend_gates(&mut world, Fails::Closed);
+    let refused = without_fresh_head(decide(&world).await).expect_err("it is closed");
+    assert!(
+        matches!(refused, Refusal::NothingKnown { source: NotKnown::Future { .. }, .. }),
+        "{refused}"
+    );
+
+    world.declare_dead("n1");
+    let refused = decide(&world).await.expect_err("it is dead");
+    assert!(matches!(refused, Refusal::DeclaredDead { .. }), "{refused}");
 }
 
 /// A machine was off while its member was declared dead, and its clock goes on from where it stood: what it
