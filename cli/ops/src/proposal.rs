@@ -16,6 +16,7 @@ pub mod start_wait;
 pub mod step;
 pub mod successor;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::ProposalId;
 use quorate_attest::text::Statement;
 use quorate_node::voter::vote::Abstention;
@@ -122,7 +123,7 @@ pub async fn abstentions(proposal: &Proposal, session: &Session) -> Result<Vec<S
     let mut lines = Vec::new();
     for fact in session.facts(&proposal.cluster, session.consistency).await?.facts {
         let is_reason =
-            fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
+            fact.key == FactKind::Abstains && missing.iter().any(|it| it.name == fact.agent);
         if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {
             lines.push(format!("{} abstains: {why}", quorate_proto::names::last(&fact.agent)));
         }

@@ -1,6 +1,7 @@
 //! The amendment to the newest rules, and the daemons that hold it back.
 
-use quorate_attest::charter::{Charter, VERSION_RULE, Version};
+use quorate_attest::agent_statement::FactKind;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::preflight::Loss;
 use quorate_proto::error_code::ErrorCode;
@@ -73,7 +74,7 @@ pub async fn lagging(session: &Session, charter: &Charter) -> Result<Vec<Lagging
         }
     }
     let is_support = |fact: &&Fact| {
-        fact.key == VERSION_RULE
+        fact.key == FactKind::Version
             && fact.values.first().and_then(|it| it.parse::<u32>().ok()) >= Some(newest)
     };
     for cluster in &status.clusters {

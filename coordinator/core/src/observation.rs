@@ -14,16 +14,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use quorate_attest::agent_statement::{Fact, Observe};
+use quorate_attest::agent_statement::{Fact, FactKind, Observe};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::Incarnation;
-use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
-use quorate_attest::start::UNSTARTED_FACT;
-use quorate_attest::watch::{HOST_FACT, HostMode};
+use quorate_attest::watch::HostMode;
 
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
@@ -267,7 +265,7 @@ impl Observations {
     pub fn unstarted(&self, charter: &Charter, cluster: &ClusterId) -> BTreeSet<MemberId> {
         let knows_all = charter.origin.incarnation == Incarnation::MIN;
         let lines = charter.agents(cluster).filter(|line| match self.latest(line.key.name()) {
-            Some(own) => about(own, UNSTARTED_FACT, &line.member).next().is_some(),
+            Some(own) => about(own, FactKind::Unstarted, &line.member).next().is_some(),
             None => knows_all,
         });
         let members = lines.map(|line| &line.member);
@@ -353,7 +351,7 @@ fn members(observe: &Observe) -> impl Iterator<Item = (MemberId, Seen)> {
 }
 
 fn member_fact(fact: &Fact) -> Option<(MemberId, Seen)> {
-    if fact.key.as_str() != "member" {
+    if fact.key != FactKind::Member {
         return None;
     }
     let member = fact.value.as_str().parse().ok()?;
@@ -363,18 +361,19 @@ fn member_fact(fact: &Fact) -> Option<(MemberId, Seen)> {
 /// Returns a member's state in one observation.
 #[must_use]
 pub fn seen(observe: &Observe, member: &MemberId) -> Option<Seen> {
-    about(observe, "member", member).find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
+    about(observe, FactKind::Member, member)
+        .find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
 }
 
 /// Returns the facts with this key about a member.
 fn about<'a>(
     observe: &'a Observe,
-    key: &'static str,
+    key: FactKind,
     member: &'a MemberId,
 ) -> impl Iterator<Item = &'a Fact> + use<'a> {
     /// Up to this many facts are scanned. More are searched: a parsed observation is sorted.
     const SCANNED: usize = 32;
-    let wanted = (key, member.as_str());
+    let wanted = (key.as_str(), member.as_str());
     let order = move |fact: &Fact| (fact.key.as_str(), fact.value.as_str()).cmp(&wanted);
     let mut facts = observe.fact.as_slice();
     if facts.len() > SCANNED {
@@ -391,7 +390,7 @@ pub(crate) fn stopped(observe: &Observe, member: &MemberId) -> Option<Digest> {
     if seen(observe, member) == Some(Seen::Up) {
         return None;
     }
-    digests(observe, "stopped", member).next()
+    digests(observe, FactKind::Stopped, member).next()
 }
 
 /// Returns the fencing devices' answers for a member.
@@ -399,32 +398,32 @@ pub(crate) fn fenced<'a>(
     observe: &'a Observe,
     member: &'a MemberId,
 ) -> impl Iterator<Item = Digest> + use<'a> {
-    digests(observe, "fenced", member)
+    digests(observe, FactKind::Fenced, member)
 }
 
 /// Returns whether an observation says that the member's process is still starting.
 pub(crate) fn is_starting(observe: &Observe, member: &MemberId) -> bool {
-    about(observe, "starting", member).next().is_some()
+    about(observe, FactKind::Starting, member).next().is_some()
 }
 
 /// Returns whether an observation says that the member is neither crashed nor hung.
 pub(crate) fn needs_no_restart(observe: &Observe, member: &MemberId) -> bool {
-    about(observe, "no-restart", member).next().is_some()
+    about(observe, FactKind::NoRestart, member).next().is_some()
 }
 
 /// Returns whether an observation says that the member does not participate.
 pub(crate) fn is_idle(observe: &Observe, member: &MemberId) -> bool {
-    about(observe, IDLE_FACT, member).next().is_some()
+    about(observe, FactKind::Idle, member).next().is_some()
 }
 
 /// Returns the mode that an observation gives the member's host.
 pub(crate) fn host_mode(observe: &Observe, member: &MemberId) -> Option<HostMode> {
-    about(observe, HOST_FACT, member).next()?.extra.as_ref()?.as_str().parse().ok()
+    about(observe, FactKind::Host, member).next()?.extra.as_ref()?.as_str().parse().ok()
 }
 
 fn digests<'a>(
     observe: &'a Observe,
-    key: &'static str,
+    key: FactKind,
     member: &'a MemberId,
 ) -> impl Iterator<Item = Digest> + use<'a> {
     about(observe, key, member).filter_map(|fact| fact.extra.as_ref()?.as_str().parse().ok())

@@ -9,7 +9,7 @@ use std::{
 };
 
 use quorate_attest::{
-    drill::ASK_FACT,
+    agent_statement::FactKind,
     id::{ClusterId, KeyName, ProposalId},
     log_time::{LogTime, Span},
     preflight,
@@ -181,9 +181,7 @@ fn in_drill(machine: &Machine, now: LogTime) -> BTreeSet<ClusterId> {
     let mut clusters = BTreeSet::new();
     for signed in machine.state().observations().signed() {
         let seen = &signed.statement;
-        if now.since(seen.observed) <= DRILL_LASTS
-            && seen.fact.iter().any(|fact| fact.key.as_str() == ASK_FACT)
-        {
+        if now.since(seen.observed) <= DRILL_LASTS && seen.has(FactKind::DrillAsk) {
             clusters.insert(seen.cluster.clone());
         }
     }

@@ -1,10 +1,10 @@
 //! The further time that an action gets, before any page or alert, while its member is starting.
 
 use quorate_attest::{
+    agent_statement::FactKind,
     log_time::{LogTime, Span},
     proposal::Proposal,
     remediation::Kind,
-    start::STARTING_FACT,
 };
 use quorate_core::Machine;
 
@@ -31,5 +31,5 @@ pub(crate) fn extends_deadline(
             .filter(|line| member.as_ref() == Some(&line.member))
             .filter_map(|line| observations.latest(line.key.name()))
             .filter(|observe| presence.is_current(charter, observe, now))
-            .any(|observe| observe.fact.iter().any(|fact| fact.key.as_str() == STARTING_FACT))
+            .any(|observe| observe.has(FactKind::Starting))
 }

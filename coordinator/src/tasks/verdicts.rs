@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use quorate_attest::{
-    agent_statement::Observe,
+    agent_statement::{FactKind, Observe},
     chain_facts::VotingPower,
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
@@ -13,9 +13,7 @@ use quorate_attest::{
     remediation::Kind,
     shell,
     signed::Signed,
-    start::{
-        DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, STOPPED_BY_HAND_FACT, StartKind, UNSTARTED_FACT,
-    },
+    start::{DECLARE_WORD, HAS_RUN_WORD, StartKind},
 };
 use quorate_core::{Ledger, Machine, Seen, seen};
 use quorate_platform::blocking;
@@ -119,8 +117,8 @@ impl Sources<'_> {
             self.newest.get(line.key.name()).copied().filter(|it| it.cluster == *cluster)
         };
         // A system's way of recovery stays the same when its agents fall silent.
-        let facts = agents.iter().filter_map(|line| observed(line)).flat_map(|it| &it.fact);
-        let needs = facts.filter(|fact| fact.key.as_str() == RECOVERY_FACT);
+        let newest = agents.iter().filter_map(|line| observed(line));
+        let needs = newest.flat_map(|it| it.facts(FactKind::Recovery));
         let words: Vec<&str> = needs.map(|fact| fact.value.as_str()).collect();
         let current = agents.iter().filter_map(|line| {
             let observe = observed(line)?;
@@ -203,13 +201,12 @@ impl Sources<'_> {
             one.is_cut_off =
                 out.contains(name) || restrictions.iter().any(|it| it.isolates(&target));
             one.is_returning = returning.as_ref() == Some(name);
-            let says = |key: &str, value: &str| {
-                let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
-                facts.any(|fact| fact.key.as_str() == key && fact.value.as_str() == value)
+            let says = |kind| {
+                let mut facts = current.get(name).into_iter().flat_map(|it| it.facts(kind));
+                facts.any(|fact| fact.value.as_str() == name.as_str())
             };
-            let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
-            let stop = facts.find(|fact| fact.key.as_str() == STOPPED_BY_HAND_FACT);
-            one.start_command = stop.map(|_| shell::quorate("agent start-member").to_string());
+            let is_stopped = current.get(name).is_some_and(|it| it.has(FactKind::StoppedByHand));
+            one.start_command = is_stopped.then(|| shell::quorate("agent start-member").into());
             // Its own agent knows best, and an enforcer's agent speaks only for its own member.
             let own = current.get(name).and_then(|observe| seen(observe, name));
             one.answers = match own {
@@ -226,7 +223,7 @@ impl Sources<'_> {
             if let Some(line) = agents.iter().find(|line| line.member == *name) {
                 self.add_agent(&mut one, line, up_until);
                 // The agent of a new host says the same, but its member has to rejoin.
-                one.is_unstarted = says(UNSTARTED_FACT, name.as_str())
+                one.is_unstarted = says(FactKind::Unstarted)
                     && !one.has_answered
                     && !self.is_recovered()
                     && ledger.history().joined_at(line.key.name()) == LeafIndex::MIN;

@@ -13,7 +13,8 @@ mod run;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::drill::{ASK_FACT, Rehearsal};
+use quorate_attest::agent_statement::FactKind;
+use quorate_attest::drill::Rehearsal;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::shell;
@@ -42,7 +43,7 @@ pub(crate) async fn vote(around: Surroundings, signer: Arc<NoteSigner>) {
         let mut votes = Vec::new();
         if let Some(history) = history.filter(|_| !around.quorum.is_quiet()) {
             let (charter, now) = (history.charter(), around.clock.now());
-            let others = around.others(charter, ASK_FACT).await;
+            let others = around.others(charter, FactKind::DrillAsk).await;
             let asked = others.iter().filter_map(Rehearsal::of);
             let current = asked.filter(|it| now.distance(it.started) <= ASK_AGE_MAX);
             votes.extend(current.filter_map(|it| Some(it.approve(charter, &signer)?.1)));

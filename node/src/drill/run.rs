@@ -4,8 +4,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::Charter;
-use quorate_attest::drill::{Approval, DrillReport, Rehearsal, Restored, Standing, VOTE_FACT};
+use quorate_attest::drill::{Approval, DrillReport, Rehearsal, Restored, Standing};
 use quorate_attest::id::Sentence;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
@@ -203,7 +204,7 @@ impl DrillRunner {
                 return (votes, span(sufficed.unwrap_or(waited)));
             }
             tokio::time::sleep(POLL).await;
-            let others = self.around.others(charter, VOTE_FACT).await;
+            let others = self.around.others(charter, FactKind::DrillVote).await;
             votes.extend(rehearsal.approvals(charter, &others));
             votes.sort();
             votes.dedup_by(|one, other| one.agent == other.agent);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Claim, Observe};
+use quorate_attest::agent_statement::{Claim, FactKind, Observe};
 use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
@@ -19,7 +19,6 @@ use quorate_attest::reading::ReadingNote;
 use quorate_attest::reading::data::DataNote;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::start::UNSTARTED_FACT;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
 use quorate_proto::client::{CallError, CheckIns, Client, Route};
@@ -34,8 +33,8 @@ use super::quorum::{
     Unanswered,
 };
 use super::trust::View;
+use crate::probe::Reading;
 use crate::probe::detect::PeerFact;
-use crate::probe::{NO_RESTART_FACT, Reading};
 
 /// Most proposals of one cluster that may be open.
 const PROPOSALS_MAX: i32 = 64;
@@ -444,8 +443,8 @@ impl Quorum for Link {
         };
         let answer = self.quick.list_facts(request).await.map_err(asked)?;
         self.current(answer.read)?;
-        let unstarted = answer.facts.iter().filter(|fact| fact.key == UNSTARTED_FACT);
-        let spared = answer.facts.iter().filter(|fact| fact.key == NO_RESTART_FACT);
+        let unstarted = answer.facts.iter().filter(|fact| fact.key == FactKind::Unstarted);
+        let spared = answer.facts.iter().filter(|fact| fact.key == FactKind::NoRestart);
         let names =
             |fact: &pb::Fact| Some((fact.agent.parse().ok()?, fact.values.first()?.parse().ok()?));
         let reporters: BTreeSet<&str> = answer.facts.iter().map(|it| it.agent.as_str()).collect();
@@ -557,7 +556,7 @@ fn open_proposal(wire: &pb::Proposal) -> Option<OpenProposal> {
 /// Reads a `member` fact; `None` for any other fact.
 #[must_use]
 pub fn peer_fact(wire: &pb::Fact) -> Option<PeerFact> {
-    if wire.key != crate::probe::MEMBER_FACT {
+    if wire.key != FactKind::Member {
         return None;
     }
     let [member, word] = wire.values.as_slice() else { return None };

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{ClusterId, MemberId};
 
@@ -48,7 +48,7 @@ impl Peers {
         let mut facts = BTreeSet::new();
         for (member, probe) in self.others() {
             for host in probe.hosts().into_iter().filter(|host| !is_loopback(host)) {
-                facts.extend(format!("address {member} {host}").parse::<Fact>());
+                facts.extend(FactKind::Address.fact(format!("{member} {host}")));
             }
         }
         facts

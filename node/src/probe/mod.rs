@@ -41,11 +41,6 @@ use crate::host::join::join_all;
 use crate::host::{patience, supervisor};
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
-/// The key of the fact `member <id> up|down|unreachable`.
-pub(crate) const MEMBER_FACT: &str = "member";
-/// The key of the fact `no-restart <id>`: the own member fails its probe, but is neither crashed nor hung.
-pub(crate) const NO_RESTART_FACT: &str = "no-restart";
-
 /// The probe settings, including when silence becomes a suspicion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProbeConfig {

@@ -14,11 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Fact, Observe};
+use quorate_attest::agent_statement::{Fact, FactKind, Observe};
 use quorate_attest::charter::Charter;
-use quorate_attest::closing::{
-    CHECK_FACT, CheckResult, MEASURE_FACT, SAMPLE_NOTE, is_fresh, is_genuine,
-};
+use quorate_attest::closing::{CheckResult, SAMPLE_NOTE, is_fresh, is_genuine};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
@@ -30,7 +28,7 @@ use tokio::time::Instant;
 use self::sources::{Sources, Values};
 pub(crate) use self::timeline::Timeline;
 use self::track::Track;
-use self::trigger::{Evidence, SIGNAL_FACT};
+use self::trigger::Evidence;
 use crate::action::Measure;
 use crate::adapters::Adapters;
 use crate::config::{Config, SignalsConfig};
@@ -70,11 +68,11 @@ pub(crate) struct Surroundings {
 
 impl Surroundings {
     /// Fetches and verifies the other agents' observations that have a fact with `key`.
-    pub(crate) async fn others(&self, charter: &Charter, key: &str) -> Vec<Observe> {
-        let all = self.quorum.observations(&self.cluster, key).await.unwrap_or_default();
+    pub(crate) async fn others(&self, charter: &Charter, key: FactKind) -> Vec<Observe> {
+        let all = self.quorum.observations(&self.cluster, key.as_str()).await.unwrap_or_default();
         let (mut found, mut seen) = (Vec::new(), BTreeSet::from([self.name.clone()]));
         for signed in all {
-            if signed.statement.fact.iter().any(|fact| fact.key.as_str() == key)
+            if signed.statement.has(key)
                 && is_genuine(&signed, charter, &self.cluster)
                 && seen.insert(signed.statement.agent.clone())
             {
@@ -162,10 +160,10 @@ impl Sensor {
         let local = watched.is_some() || wanted.iter().any(|it| it.is_default);
         let values = self.sources.read(&selectors, local, &line.adapter).await;
         let (mut facts, measured) = self.evaluate(wanted, &values);
-        let holds = facts.iter().any(|fact| fact.key.as_str() == SIGNAL_FACT);
+        let holds = facts.iter().any(|fact| fact.key == FactKind::Signal);
         let mut others = Vec::new();
         if holds || relies_on_others {
-            others = self.around.others(charter, SIGNAL_FACT).await;
+            others = self.around.others(charter, FactKind::Signal).await;
             let (dead, now) = (history.tombstoned(&self.around.cluster), self.around.clock.now());
             others.retain(|observe| {
                 let is_live =
@@ -264,8 +262,9 @@ impl Sensor {
                     measured.insert(fact.clone());
                 }
                 Subject::Check(check) => {
-                    let line = format!("{CHECK_FACT} {check} {result}:{}", word(measure));
-                    facts.extend(line.parse::<Fact>());
+                    facts.extend(
+                        FactKind::Check.fact(format!("{check} {result}:{}", word(measure))),
+                    );
                 }
             }
             self.tracks.insert(subject, track);
@@ -280,7 +279,7 @@ impl Sensor {
         let pairs: Vec<String> = pairs.collect();
         let sample = format!("{SAMPLE_NOTE}{}: {}", at.utc(), pairs.join(", "));
         self.timeline.send_modify(|timeline| timeline.add(proposal, sample));
-        pairs.iter().filter_map(|pair| format!("{MEASURE_FACT} {pair}").parse().ok()).collect()
+        pairs.iter().filter_map(|pair| FactKind::Measure.fact(pair)).collect()
     }
 }
 

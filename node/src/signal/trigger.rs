@@ -2,18 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::agent_statement::{Fact, Observe};
+use quorate_attest::agent_statement::{Fact, FactKind, Observe};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Word;
 
 use crate::playbook::{FiringPlaybook, Matching, Playbook, Signal};
 
-/// The key of the fact `signal <playbook>/<signal> <target>`: the agent has measured that it holds.
-pub(super) const SIGNAL_FACT: &str = "signal";
-
 /// Returns the fact that `signal` holds for `target`.
 pub(super) fn fact(playbook: &Playbook, signal: &Signal, target: &Word) -> Option<Fact> {
-    format!("{SIGNAL_FACT} {}/{} {target}", playbook.id, signal.name).parse().ok()
+    FactKind::Signal.fact(format!("{}/{} {target}", playbook.id, signal.name))
 }
 
 pub(super) struct Evidence<'a> {

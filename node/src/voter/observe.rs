@@ -7,27 +7,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_attest::agent_statement::{Fact, OMITTED_FACT, UNVERSIONED_FACTS_MAX};
-use quorate_attest::charter::{VERSION_RULE, Version};
+use quorate_attest::agent_statement::{Fact, FactKind, UNVERSIONED_FACTS_MAX};
+use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 
 use crate::host::hold::Standstill;
-pub(crate) use crate::probe::MEMBER_FACT;
 use crate::probe::Reading;
 
-/// The key of the fact `stopped <id> <digest>`: this agent keeps its member stopped under that hold.
-/// Without a digest, for its tombstone.
-pub const STOPPED_FACT: &str = quorate_attest::start::STOPPED_FACT;
-/// The key of the fact `released <id> <ms>`, which withdraws all earlier stops at that time. It
-/// makes a withdrawal differ from earlier observations, so that it is replicated.
-pub(crate) const RELEASED_FACT: &str = "released";
-/// The key of the fact `fenced <id> <digest>`: its fencing device says that it is cut off.
-pub(crate) const FENCED_FACT: &str = quorate_attest::start::FENCED_FACT;
-/// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
-pub const PLACE_FACT: &str = "place";
-/// The key of the fact `stall <key> <value>`: a parameter of the view change that may end a stall.
-pub const STALL_FACT: &str = "stall";
 /// An upper bound for an observation's header and its facts `version` and `omitted`.
 const HEADER_BYTES: usize = 700;
 
@@ -75,30 +62,19 @@ pub(crate) fn facts<'a>(
     (own, standstill): (&MemberId, Standstill),
     fenced: &BTreeMap<MemberId, Digest>,
 ) -> Vec<Fact> {
-    let fact = |key: &str, member: &MemberId, word: Option<&str>| {
-        Some(Fact {
-            key: key.parse().ok()?,
-            value: member.as_str().parse().ok()?,
-            extra: match word {
-                Some(word) => Some(word.parse().ok()?),
-                None => None,
-            },
-        })
-    };
-    let seen = readings
-        .into_iter()
-        .filter_map(|(member, reading)| fact(MEMBER_FACT, member, Some(reading.word())));
+    let seen = readings.into_iter().filter_map(|(member, reading)| {
+        FactKind::Member.fact(format!("{member} {}", reading.word()))
+    });
     let stands = match standstill {
         Standstill::Free => None,
-        Standstill::Stopped(hold) => {
-            fact(STOPPED_FACT, own, hold.map(|digest| digest.to_string()).as_deref())
-        }
-        Standstill::Releasing(since) => fact(RELEASED_FACT, own, Some(&since.get().to_string())),
+        Standstill::Stopped(None) => FactKind::Stopped.fact(own),
+        Standstill::Stopped(Some(hold)) => FactKind::Stopped.fact(format!("{own} {hold}")),
+        Standstill::Releasing(since) => FactKind::Released.fact(format!("{own} {}", since.get())),
     };
     // Bytewise by line, as the grammar wants repeated lines.
     let cut_off = fenced
         .iter()
-        .filter_map(|(member, digest)| fact(FENCED_FACT, member, Some(&digest.to_string())));
+        .filter_map(|(member, digest)| FactKind::Fenced.fact(format!("{member} {digest}")));
     let said = stands.into_iter().chain(cut_off).chain(seen);
     let mut facts: Vec<Fact> = said.collect();
     facts.sort_by_key(ToString::to_string);
@@ -108,7 +84,7 @@ pub(crate) fn facts<'a>(
 
 /// Adds the fact `place`.
 pub(crate) fn add_place(facts: &mut Vec<Fact>, (host, directory): &(Word, Word)) {
-    facts.extend(format!("{PLACE_FACT} {host} {directory}").parse::<Fact>());
+    facts.extend(FactKind::Place.fact(format!("{host} {directory}")));
 }
 
 /// Returns the facts of one observation under the rules of `version`, in the order of the grammar.
@@ -128,7 +104,7 @@ pub(crate) fn fit(
         room.checked_sub(line).map(|left| room = left).is_some()
     };
     facts.sort_by_key(|fact| {
-        let of_other = matches!(fact.key.as_str(), MEMBER_FACT | FENCED_FACT)
+        let of_other = (fact.key == FactKind::Member || fact.key == FactKind::Fenced)
             && fact.value.as_str() != own.as_str();
         let is_up = fact.extra.as_ref().is_some_and(|word| word.as_str() == Reading::Up.word());
         (of_other, !is_up)
@@ -136,14 +112,14 @@ pub(crate) fn fit(
     let all = facts.len();
     facts.retain(&mut fits);
     if facts.len() < all {
-        facts.extend(format!("{OMITTED_FACT} {}", all - facts.len()).parse::<Fact>());
+        facts.extend(FactKind::Omitted.fact(all - facts.len()));
     }
     facts.extend(optional.into_iter().filter(fits));
     // An amendment to a higher version needs this fact from every agent. It also tells a complete
     // observation from one that an older agent has cut.
     let may_upgrade = version < Version::LATEST && !facts.is_empty();
     if may_upgrade || facts.len() >= UNVERSIONED_FACTS_MAX {
-        facts.extend(format!("{VERSION_RULE} {}", Version::LATEST).parse::<Fact>());
+        facts.extend(FactKind::Version.fact(Version::LATEST));
     }
     facts.sort_unstable();
     facts

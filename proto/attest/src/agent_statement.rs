@@ -1,19 +1,16 @@
 //! Statements that agents sign: observations, claims and reports.
 
-use std::fmt::{self, Display, Formatter};
-use std::str::FromStr;
+mod fact;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::charter::{VERSION_RULE, Version};
-use crate::id::{
-    ClusterId, Digest, FactKey, JournalInstance, KeyName, Nonce, Origin, ProposalId, Word,
-};
+pub use self::fact::{Fact, FactKind};
+use crate::charter::Version;
+use crate::id::{ClusterId, Digest, JournalInstance, KeyName, Nonce, Origin, ProposalId};
 use crate::log_time::LogTime;
 use crate::number::{DecisionNumber, Epoch, LeafIndex, Sequence};
 use crate::text::{
-    Repeat, Statement, TextError, TextReader, TextWriter, UnknownWord, borsh_as_text, or_word,
-    words, zero_or,
+    Repeat, Statement, TextError, TextReader, TextWriter, borsh_as_text, or_word, words, zero_or,
 };
 
 /// `quorate-observe/v1`: the facts that one agent observed at one time. Never a leaf.
@@ -31,27 +28,34 @@ pub struct Observe {
     pub fact: Vec<Fact>,
 }
 
-/// The key of the fact `omitted <count>`, the number of facts that did not fit.
-pub const OMITTED_FACT: &str = "omitted";
 /// The number of facts at which agents that report no `version` cut their observations without notice.
 pub const UNVERSIONED_FACTS_MAX: usize = 16;
 
 impl Observe {
+    /// Returns the facts of one `kind`.
+    pub fn facts(&self, kind: FactKind) -> impl Iterator<Item = &Fact> {
+        self.fact.iter().filter(move |fact| fact.key == kind)
+    }
+
+    /// Returns whether it has a fact of that `kind`.
+    pub fn has(&self, kind: FactKind) -> bool {
+        self.facts(kind).next().is_some()
+    }
+
     /// Returns whether it has the fact `released`, by which an agent takes a signed stop back.
     pub fn withdraws_stop(&self) -> bool {
-        self.fact.iter().any(|fact| fact.key.as_str() == "released")
+        self.has(FactKind::Released)
     }
 
     /// Returns the index in the fact `roster`: the newest change of the roster that the agent knows.
     pub fn roster(&self) -> Option<LeafIndex> {
-        let mut facts = self.fact.iter().filter(|fact| fact.key.as_str() == "roster");
-        facts.find_map(|fact| fact.value.as_str().parse().ok())
+        self.facts(FactKind::Roster).find_map(|fact| fact.value.as_str().parse().ok())
     }
 
     /// Returns whether the agent may know of members that this observation does not mention.
     pub fn may_omit_members(&self) -> bool {
-        let has = |key| self.fact.iter().any(|fact| fact.key.as_str() == key);
-        has(OMITTED_FACT) || (self.fact.len() == UNVERSIONED_FACTS_MAX && !has(VERSION_RULE))
+        self.has(FactKind::Omitted)
+            || (self.fact.len() == UNVERSIONED_FACTS_MAX && !self.has(FactKind::Version))
     }
 }
 
@@ -84,48 +88,6 @@ impl Statement for Observe {
 }
 
 borsh_as_text!(Observe);
-
-/// `fact <label> <word>[ <word>]`, for instance `fact member n2 unreachable`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-#[allow(missing_docs, reason = "the fields are the words of the line")]
-pub struct Fact {
-    pub key: FactKey,
-    pub value: Word,
-    pub extra: Option<Word>,
-}
-
-/// The key of the fact `unable vote <reason>`, with `~` for blanks: the agent cannot record a vote.
-/// No rule reads it.
-pub const UNABLE_FACT: &str = "unable";
-
-impl Display for Fact {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {}", self.key, self.value)?;
-        match &self.extra {
-            Some(extra) => write!(formatter, " {extra}"),
-            None => Ok(()),
-        }
-    }
-}
-
-impl FromStr for Fact {
-    type Err = UnknownWord;
-
-    fn from_str(line: &str) -> Result<Self, UnknownWord> {
-        let unknown = || UnknownWord { kind: "Fact", word: line.chars().take(64).collect() };
-        let words: Vec<&str> = line.split(' ').collect();
-        let (key, value, extra) = match words.as_slice() {
-            [key, value] => (*key, *value, None),
-            [key, value, extra] => (*key, *value, Some(*extra)),
-            _ => return Err(unknown()),
-        };
-        Ok(Self {
-            key: key.parse().map_err(|_| unknown())?,
-            value: value.parse().map_err(|_| unknown())?,
-            extra: extra.map(str::parse).transpose().map_err(|_| unknown())?,
-        })
-    }
-}
 
 /// `quorate-claim/v1`: an agent's claim to execute a decision, recorded before it starts.
 ///

@@ -15,15 +15,9 @@
 use core::net::IpAddr;
 use std::collections::BTreeMap;
 
-use crate::agent_statement::{Fact, Observe};
+use crate::agent_statement::{Fact, FactKind, Observe};
 use crate::id::MemberId;
 
-const POWER: &str = "power";
-const POWER_IDLE: &str = "power-idle";
-const POWER_OUTSIDE: &str = "power-outside";
-const POWER_TOTAL: &str = "power-total";
-const PEER_MINIMUM: &str = "peer-minimum";
-const PEER_NEEDED: &str = "peer-needed";
 /// Stands for every peer in a `peer-needed` fact.
 const ANY_PEER: &str = "*";
 /// The most `peer-needed` facts. A node that needs more peers reports that it needs every one.
@@ -67,21 +61,23 @@ impl VotingPower {
     /// Returns the facts to sign.
     pub fn facts(&self) -> Vec<Fact> {
         let members = self.members.iter().map(|(member, (power, participates))| {
-            format!("{} {member} {power}", if *participates { POWER } else { POWER_IDLE })
+            let kind = if *participates { FactKind::Power } else { FactKind::PowerIdle };
+            kind.fact(format!("{member} {power}"))
         });
-        let outside = format!("{POWER_OUTSIDE} {} {}", self.outside, self.largest_outside);
-        parsed(members.chain([outside, format!("{POWER_TOTAL} {}", self.total)]))
+        let outside =
+            FactKind::PowerOutside.fact(format!("{} {}", self.outside, self.largest_outside));
+        sorted(members.chain([outside, FactKind::PowerTotal.fact(self.total)]))
     }
 
     /// Reads the facts of an observation. Returns `None` if there are none, or they contradict each other.
     pub fn of(observe: &Observe) -> Option<Self> {
-        let total: u64 = only(observe, POWER_TOTAL)?.value.as_str().parse().ok()?;
-        let fact = only(observe, POWER_OUTSIDE)?;
+        let total: u64 = only(observe, FactKind::PowerTotal)?.value.as_str().parse().ok()?;
+        let fact = only(observe, FactKind::PowerOutside)?;
         let outside: u64 = fact.value.as_str().parse().ok()?;
         let largest_outside: u64 = fact.extra.as_ref()?.as_str().parse().ok()?;
         let (mut members, mut sum) = (BTreeMap::new(), outside);
-        for (key, participates) in [(POWER, true), (POWER_IDLE, false)] {
-            for fact in with_key(observe, key) {
+        for (key, participates) in [(FactKind::Power, true), (FactKind::PowerIdle, false)] {
+            for fact in observe.facts(key) {
                 let member: MemberId = fact.value.as_str().parse().ok()?;
                 let power: u64 = fact.extra.as_ref()?.as_str().parse().ok()?;
                 sum = sum.checked_add(power)?;
@@ -156,15 +152,18 @@ impl PeerMinimum {
 
     /// Returns the facts to sign.
     pub fn facts(&self) -> Vec<Fact> {
-        let needed = self.needed.iter().map(|(name, left)| format!("{PEER_NEEDED} {name} {left}"));
-        parsed(needed.chain([format!("{PEER_MINIMUM} {} {}", self.setting, self.minimum)]))
+        let needed = |(name, left)| FactKind::PeerNeeded.fact(format!("{name} {left}"));
+        let minimum = FactKind::PeerMinimum.fact(format!("{} {}", self.setting, self.minimum));
+        sorted(self.needed.iter().map(needed).chain([minimum]))
     }
 
     /// Reads the facts of an observation.
     pub fn of(observe: &Observe) -> Option<Self> {
         let number = |fact: &Fact| fact.extra.as_ref()?.as_str().parse::<usize>().ok();
-        let fact = only(observe, PEER_MINIMUM).filter(|fact| is_setting(fact.value.as_str()))?;
-        let needed = with_key(observe, PEER_NEEDED)
+        let fact =
+            only(observe, FactKind::PeerMinimum).filter(|fact| is_setting(fact.value.as_str()))?;
+        let needed = observe
+            .facts(FactKind::PeerNeeded)
             .map(|fact| Some((fact.value.to_string(), number(fact)?)))
             .collect::<Option<BTreeMap<_, _>>>()?;
         Some(Self { setting: fact.value.to_string(), minimum: number(fact)?, needed })
@@ -214,19 +213,15 @@ fn is_setting(name: &str) -> bool {
     (1..=SETTING_MAX).contains(&name.len()) && name.bytes().all(is_plain)
 }
 
-/// Parses lines whose words are all valid by construction.
-fn parsed(lines: impl Iterator<Item = String>) -> Vec<Fact> {
-    let mut facts: Vec<Fact> = lines.filter_map(|line| line.parse().ok()).collect();
+/// Sorts facts whose words are all valid by construction.
+fn sorted(facts: impl Iterator<Item = Option<Fact>>) -> Vec<Fact> {
+    let mut facts: Vec<Fact> = facts.flatten().collect();
     facts.sort_unstable();
     facts
 }
 
-fn with_key<'a>(observe: &'a Observe, key: &'static str) -> impl Iterator<Item = &'a Fact> {
-    observe.fact.iter().filter(move |fact| fact.key.as_str() == key)
-}
-
 /// Returns the fact with this key, if there is exactly one.
-fn only<'a>(observe: &'a Observe, key: &'static str) -> Option<&'a Fact> {
-    let mut facts = with_key(observe, key);
+fn only(observe: &Observe, key: FactKind) -> Option<&Fact> {
+    let mut facts = observe.facts(key);
     facts.next().filter(|_| facts.next().is_none())
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::agent_statement::{Fact, Observe};
+use crate::agent_statement::{FactKind, Observe};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, MemberId};
 use crate::log_time::LogTime;
@@ -15,10 +15,6 @@ use crate::signed::{Signatures, Signed};
 use crate::text::words;
 use crate::wording::{self, SignOff};
 
-/// The key of the fact `check <incident>/<check> <result>:<value>`.
-pub const CHECK_FACT: &str = "check";
-/// The key of the fact `measure <name> <value>`, sent while a decision runs. No rule reads it.
-pub const MEASURE_FACT: &str = "measure";
 /// The start of each note of an execution record that holds such measurements.
 pub const SAMPLE_NOTE: &str = wording::SAMPLE_NOTE;
 /// The start of the sign-off, which ends the reason of a close.
@@ -118,7 +114,8 @@ impl Checklist<'_> {
         let mut reports = Vec::new();
         for observe in self.observations {
             let member = self.member_of(observe).filter(|member| !self.dead.contains(*member));
-            let said = said(observe, CHECK_FACT, &subject).and_then(|word| word.split_once(':'));
+            let said =
+                said(observe, FactKind::Check, &subject).and_then(|word| word.split_once(':'));
             if let (Some(member), Some((result, value))) = (member, said)
                 && let Ok(result) = result.parse::<CheckResult>()
             {
@@ -173,7 +170,7 @@ impl Checklist<'_> {
     /// Passes only if every live member's agent has a fresh report, since a missing one might
     /// disagree.
     fn by_everybody(&self, passed: bool, value: String) -> Judged {
-        let probes = |observe: &&Observe| observe.fact.iter().any(|it| it.key.as_str() == "member");
+        let probes = |observe: &&Observe| observe.has(FactKind::Member);
         let reports = || self.observations.iter().copied().filter(probes);
         let silent: Vec<&str> = self
             .charter
@@ -217,13 +214,12 @@ impl Checklist<'_> {
 }
 
 fn state<'a>(observe: &'a Observe, member: &str) -> Option<&'a str> {
-    said(observe, "member", member)
+    said(observe, FactKind::Member, member)
 }
 
 /// Returns the last word of the fact `<key> <subject> <word>`.
-fn said<'a>(observe: &'a Observe, key: &str, subject: &str) -> Option<&'a str> {
-    let is_it = |fact: &&Fact| fact.key.as_str() == key && fact.value.as_str() == subject;
-    Some(observe.fact.iter().find(is_it)?.extra.as_ref()?.as_str())
+fn said<'a>(observe: &'a Observe, key: FactKind, subject: &str) -> Option<&'a str> {
+    Some(observe.facts(key).find(|fact| fact.value.as_str() == subject)?.extra.as_ref()?.as_str())
 }
 
 /// Returns whether an agent of `cluster` has signed this observation under `charter`.

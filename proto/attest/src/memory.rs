@@ -15,9 +15,6 @@ use crate::id::{ClusterId, MemberId};
 use crate::mutant;
 use crate::text::{decimal, words};
 
-/// The key of the fact `unsettled <count>`: the agent remembers so many changes that the log lacks.
-pub const UNSETTLED_FACT: &str = "unsettled";
-
 /// The kind of a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {

@@ -21,23 +21,10 @@ use crate::text::words;
 /// The parameter that makes a declaration a start.
 pub const START_PARAM: &str = "start";
 
-/// The key of the fact `recovery <word>`, by which an agent says what its system can and needs:
-/// [`DECLARE_WORD`], [`HAS_RUN_WORD`], or a [`StartKind`].
-pub const RECOVERY_FACT: &str = "recovery";
-/// The agent can execute `declare-dead`.
+/// In the fact `recovery`, beside each [`StartKind`] that the system needs: the agent can execute `declare-dead`.
 pub const DECLARE_WORD: &str = "declare";
 /// Its member has held data as a part of its cluster.
 pub const HAS_RUN_WORD: &str = "has-run";
-/// The key of the fact `unstarted <member>`: the agent's own member has never run on its host.
-pub const UNSTARTED_FACT: &str = "unstarted";
-/// The key of the fact `stopped-by-hand <member> [<unit>]`: a person has stopped the agent's own member.
-pub const STOPPED_BY_HAND_FACT: &str = "stopped-by-hand";
-/// The key of the fact `starting <member>`: the agent's own member is starting.
-pub const STARTING_FACT: &str = "starting";
-/// The key of the fact `stopped <member> <digest>`, which is a signed stop.
-pub const STOPPED_FACT: &str = "stopped";
-/// The key of the fact `fenced <member> <digest>`, which is a fencing proof.
-pub const FENCED_FACT: &str = "fenced";
 
 /// The occasion of a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

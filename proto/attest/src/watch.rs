@@ -5,9 +5,6 @@ use crate::proposal::Param;
 use crate::remediation::Kind;
 use crate::word::words;
 
-/// The key of `fact host <member> <mode>`. An agent signs it unless both its cluster and its host are
-/// armed.
-pub const HOST_FACT: &str = "host";
 /// The key of the parameter that [`attestation`] writes.
 pub const UNGATED_PARAM: &str = "ungated";
 

@@ -1,5 +1,6 @@
 //! One member, classified once from the coordinators' answers.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::mutant;
 use quorate_attest::reading::ReadingProblem;
@@ -7,12 +8,10 @@ use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::health::{Health, MemberCondition, Trouble};
 use quorate_attest::reading::{
-    CANDIDATE_FACT, ClusterReadings, IDLE_FACT, MemberReport, Reading, ReadingNote, Role, Seat,
-    Source,
+    ClusterReadings, MemberReport, Reading, ReadingNote, Role, Seat, Source,
 };
 use quorate_attest::remediation::Kind;
-use quorate_attest::start::{STARTING_FACT, STOPPED_FACT};
-use quorate_attest::watch::{HOST_FACT, HostMode};
+use quorate_attest::watch::HostMode;
 
 use super::answers::Answers;
 use crate::pb::v1::{AgentState, MemberState, MemberStatus};
@@ -94,10 +93,10 @@ impl Member {
         answers: &Answers,
     ) -> Self {
         let facts = || answers.facts.iter().filter(|fact| fact.agent == status.agent);
-        let says = |key: &str| {
+        let says = |key: FactKind| {
             facts().find(|fact| fact.key == key && fact.values.first() == Some(&status.member))
         };
-        let stop = says(STOPPED_FACT).filter(|fact| fact.values.len() == 2);
+        let stop = says(FactKind::Stopped).filter(|fact| fact.values.len() == 2);
         let in_slot = answers.status.action.as_ref().and_then(|action| action.decision.as_ref());
         let (note, fresh) = (answers.readings.of(&id), answers.readings.renewed(&id));
         let data = note.map(|note| &note.reading).filter(|reading| reading.position.is_some());
@@ -114,13 +113,13 @@ impl Member {
                 decision.kind == Kind::Readmit.as_str() && is_target(&decision.target, &id)
             }),
             is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
-            is_starting: facts().any(|fact| fact.key == STARTING_FACT),
+            is_starting: facts().any(|fact| fact.key == FactKind::Starting),
             is_candidate: status.agent_state() == AgentState::Live
                 && facts()
-                    .filter(|fact| fact.key == CANDIDATE_FACT)
+                    .filter(|fact| fact.key == FactKind::Candidate)
                     .any(|fact| fact.values.first().is_some_and(|target| is_target(target, &id))),
-            host: says(HOST_FACT).and_then(|fact| fact.values.last()?.parse().ok()),
-            stays_idle: is_idle(status, &answers.readings) && says(IDLE_FACT).is_some(),
+            host: says(FactKind::Host).and_then(|fact| fact.values.last()?.parse().ok()),
+            stays_idle: is_idle(status, &answers.readings) && says(FactKind::Idle).is_some(),
             note: note.cloned(),
             is_fresh: fresh.is_some(),
             data: data.or(mark.as_ref()).cloned().unwrap_or_else(|| Reading::at(status.position)),

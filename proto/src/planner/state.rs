@@ -1,14 +1,12 @@
 //! The state of one cluster at one moment, from which every plan is made.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::ClusterId;
-use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::number::FencingToken;
 use quorate_attest::reading::health::Peer;
 use quorate_attest::reading::{Cause, ClusterReport, Source};
 use quorate_attest::remediation::Kind;
-use quorate_attest::start::{
-    DECLARE_WORD, FENCED_FACT, HAS_RUN_WORD, RECOVERY_FACT, START_PARAM, StartKind,
-};
+use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, START_PARAM, StartKind};
 
 use super::answers::{Answers, VerifiedLog};
 use super::member::Member;
@@ -222,7 +220,8 @@ impl ClusterState {
     }
 
     fn has_word(&self, word: &str) -> bool {
-        self.answers.facts.iter().any(|fact| fact.key == RECOVERY_FACT && fact.values == [word])
+        let mut facts = self.answers.facts.iter();
+        facts.any(|fact| fact.key == FactKind::Recovery && fact.values == [word])
     }
 
     /// Returns whether the system needs one member to start alone for a start of this `kind`.
@@ -242,7 +241,7 @@ impl ClusterState {
 
     /// Returns whether a restore awaits its settlement. Tombstones may then be missing or outdated.
     pub(super) fn is_unsettled(&self) -> bool {
-        self.answers.facts.iter().any(|fact| fact.key == UNSETTLED_FACT && fact.fresh)
+        self.answers.facts.iter().any(|fact| fact.key == FactKind::Unsettled && fact.fresh)
     }
 
     /// Returns whether a fencing device reports `member` as cut off. As for the coordinators, the word of
@@ -251,7 +250,8 @@ impl ClusterState {
         let witnesses = self.select(|witness| {
             !witness.is_tombstoned() || survivor.is_some_and(|survivor| survivor.id == witness.id)
         });
-        self.answers.facts.iter().filter(|fact| fact.key == FENCED_FACT && fact.fresh).any(|fact| {
+        let proofs = self.answers.facts.iter().filter(|fact| fact.key == FactKind::Fenced);
+        proofs.filter(|fact| fact.fresh).any(|fact| {
             matches!(fact.values.as_slice(), [of, _] if of == member.id.as_str())
                 && witnesses.iter().any(|witness| witness.status.agent == fact.agent)
         })

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::KeyName;
-use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{Action, AgentState, ClusterStatus, GetStatusRequest};
@@ -106,7 +106,8 @@ async fn check_hosts_are_off(
     let returned = cluster.members.iter().filter(|it| {
         let fate =
             it.member.parse().map(|member| plan.fate_of(&bundle.proposal().cluster, &member));
-        let is_held = facts.iter().any(|fact| fact.agent == it.agent && fact.key == STOPPED_FACT);
+        let is_held =
+            facts.iter().any(|fact| fact.agent == it.agent && fact.key == FactKind::Stopped);
         bundle.proposal().params("dead").any(|dead| dead.value.as_str() == it.member)
             && matches!(fate, Ok(Fate::Removed(_) | Fate::Unknown))
             && it.agent_state() == AgentState::Live

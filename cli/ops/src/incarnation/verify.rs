@@ -1,9 +1,9 @@
 //! `recover verify`: checks that the coordinators certify a recovered log.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::certificate::judge_freshness;
 use quorate_attest::export::Root;
 use quorate_attest::leaf::Leaf;
-use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_coordinator::storage::replay::Replay;
 use serde::Serialize;
 
@@ -99,7 +99,7 @@ pub async fn verify(
         agents_silent,
         agents_unsettled: heard
             .iter()
-            .filter(|fact| fact.key == UNSETTLED_FACT && fact.fresh)
+            .filter(|fact| fact.key == FactKind::Unsettled && fact.fresh)
             .map(|fact| fact.agent.clone())
             .collect(),
         tombstones: tombstones(history),

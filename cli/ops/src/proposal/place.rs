@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::ClusterId;
 use quorate_node::systems;
-use quorate_node::voter::observe::PLACE_FACT;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;
@@ -47,7 +47,8 @@ pub(crate) async fn add_seat(
     while Instant::now() < end {
         for (member, agent) in &agents {
             let facts = session.newest_facts(cluster.as_str(), agent).await?;
-            let Some(place) = facts.into_iter().find(|fact| fact.key == PLACE_FACT && fact.fresh)
+            let Some(place) =
+                facts.into_iter().find(|fact| fact.key == FactKind::Place && fact.fresh)
             else {
                 continue;
             };
@@ -92,7 +93,7 @@ pub(crate) async fn reported(
         let is_late = Instant::now() >= end;
         // An idle agent does not repeat itself, so an old report is used if no newer one comes.
         let place =
-            facts.into_iter().find(|fact| fact.key == PLACE_FACT && (fact.fresh || is_late));
+            facts.into_iter().find(|fact| fact.key == FactKind::Place && (fact.fresh || is_late));
         match place.filter(|place| place.values.len() == 2) {
             Some(place) => return Ok(place.values),
             None if is_late => break,

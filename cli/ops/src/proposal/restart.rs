@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, Sentence};
 use quorate_attest::proposal::{PLANNED_PARAM, Proposal};
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::remediation::Kind;
-use quorate_node::voter::observe::STOPPED_FACT;
 use quorate_proto::pb::v1::{GetStatusRequest, MemberState, MemberStatus};
 
 use crate::clock;
@@ -34,7 +34,7 @@ pub async fn order(
     let mut all = found.map(|it| it.members).unwrap_or_default();
     let facts = session.newest_facts(cluster, "").await?;
     let obstacle = |it: &MemberStatus| {
-        let mut stops = facts.iter().filter(|fact| fact.key == STOPPED_FACT);
+        let mut stops = facts.iter().filter(|fact| fact.key == FactKind::Stopped);
         if !it.tombstoned_by.is_empty() || it.removed {
             Some("is dead or removed; `quorate proposal create rejoin` brings it back")
         } else if stops.any(|fact| fact.values.first() == Some(&it.member)) {

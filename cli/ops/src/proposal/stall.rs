@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::Charter;
-use quorate_attest::reading::CANDIDATE_FACT;
-use quorate_node::voter::observe::STALL_FACT;
 use quorate_proto::pb::v1::{Fact, Proposal};
 
 /// The parameter that binds a view change to one stall.
@@ -24,7 +23,7 @@ impl Stall {
     /// candidates that their own agents name come first.
     #[must_use]
     pub fn of(facts: &[Fact], charter: &Charter) -> Self {
-        let pairs = |key: &'static str| {
+        let pairs = |key: FactKind| {
             let facts = facts.iter().filter(move |fact| fact.fresh && fact.key == key);
             facts.filter_map(|fact| Some((&fact.agent, fact.values.first()?, fact.values.get(1)?)))
         };
@@ -32,14 +31,14 @@ impl Stall {
             let line = agent.parse().ok().and_then(|name| charter.agent(&name));
             line.is_some_and(|line| target.strip_prefix("member:") == Some(line.member.as_str()))
         };
-        let mut named: Vec<(bool, usize, &String, &String)> = pairs(CANDIDATE_FACT)
+        let mut named: Vec<(bool, usize, &String, &String)> = pairs(FactKind::Candidate)
             .filter_map(|(agent, target, rank)| {
                 Some((!is_own(agent, target), rank.parse().ok()?, target, agent))
             })
             .collect();
         // An agent may lie, so those that give the most common parameters are believed.
         let mut given: BTreeMap<&String, BTreeMap<String, String>> = BTreeMap::new();
-        for (agent, key, value) in pairs(STALL_FACT) {
+        for (agent, key, value) in pairs(FactKind::Stall) {
             given.entry(agent).or_default().insert(key.clone(), value.clone());
         }
         let support =
@@ -84,29 +83,29 @@ mod tests {
         let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
         let charter = signed.statement;
         let target = |at: usize| format!("member:{}", charter.agent[at].member);
-        let fact = |by: usize, key: &str, values: [&str; 2], fresh| Fact {
+        let fact = |by: usize, key: FactKind, values: [&str; 2], fresh| Fact {
             agent: charter.agent[by].key.name().to_string(),
-            key: key.to_owned(),
+            key: key.to_string(),
             values: values.map(str::to_owned).to_vec(),
             fresh,
             ..Fact::default()
         };
         let facts = [
-            fact(0, CANDIDATE_FACT, [&target(0), "0"], false),
-            fact(0, STALL_FACT, [HEIGHT_PARAM, "7"], false),
-            fact(1, CANDIDATE_FACT, [&target(2), "0"], true),
-            fact(1, CANDIDATE_FACT, [&target(1), "1"], true),
-            fact(1, STALL_FACT, [HEIGHT_PARAM, "41"], true),
+            fact(0, FactKind::Candidate, [&target(0), "0"], false),
+            fact(0, FactKind::Stall, [HEIGHT_PARAM, "7"], false),
+            fact(1, FactKind::Candidate, [&target(2), "0"], true),
+            fact(1, FactKind::Candidate, [&target(1), "1"], true),
+            fact(1, FactKind::Stall, [HEIGHT_PARAM, "41"], true),
         ];
         let stall = Stall::of(&facts, &charter);
         assert_eq!((stall.height(), stall.candidates), (Some(41), vec![target(1), target(2)]));
         assert_eq!(Stall::of(&facts[..2], &charter).height(), None);
 
         let lie = [
-            fact(0, CANDIDATE_FACT, [&target(0), "0"], true),
-            fact(0, STALL_FACT, [HEIGHT_PARAM, "9999"], true),
-            fact(2, CANDIDATE_FACT, [&target(2), "0"], true),
-            fact(2, STALL_FACT, [HEIGHT_PARAM, "41"], true),
+            fact(0, FactKind::Candidate, [&target(0), "0"], true),
+            fact(0, FactKind::Stall, [HEIGHT_PARAM, "9999"], true),
+            fact(2, FactKind::Candidate, [&target(2), "0"], true),
+            fact(2, FactKind::Stall, [HEIGHT_PARAM, "41"], true),
         ];
         let stall = Stall::of(&[&facts[..], &lie].concat(), &charter);
         assert_eq!((stall.height(), stall.candidates), (Some(41), vec![target(2), target(1)]));

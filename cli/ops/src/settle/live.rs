@@ -1,9 +1,9 @@
 //! The settlement of a log whose coordinators serve.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::Charter;
 use quorate_attest::export::Root;
 use quorate_attest::id::Origin;
-use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_node::log::trust::{Accounts, Replay};
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::GetStatusResponse;
@@ -25,7 +25,7 @@ pub async fn open(session: &Session, status: &GetStatusResponse) -> Result<Vec<S
     let mut agents = Vec::new();
     for cluster in status.clusters.iter().filter(|_| is_recovered(status)) {
         let facts = session.newest_facts(&cluster.name, "").await?;
-        let reports = facts.iter().filter(|fact| fact.key == UNSETTLED_FACT && fact.fresh);
+        let reports = facts.iter().filter(|fact| fact.key == FactKind::Unsettled && fact.fresh);
         agents.extend(reports.map(|fact| last(&fact.agent).to_owned()));
     }
     Ok(agents)

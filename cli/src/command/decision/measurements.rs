@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::closing::MEASURE_FACT;
+use quorate_attest::agent_statement::FactKind;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{Consistency, Fact, ListFactsRequest};
@@ -51,7 +51,7 @@ pub(super) async fn follow(session: &Session, cluster: String, env: &Env) -> Fai
     loop {
         // The watch of decisions reports an outage, and reconnects.
         let mut facts = session.client.list_facts(request.clone()).await.unwrap_or_default().facts;
-        facts.retain(|fact| fact.key == MEASURE_FACT && fact.fresh);
+        facts.retain(|fact| fact.key == FactKind::Measure && fact.fresh);
         for own in facts.chunk_by(|one, next| one.agent == next.agent) {
             let Some(first) = own.first().filter(|it| printed.get(&it.agent) < Some(&it.sequence))
             else {

@@ -6,6 +6,7 @@
 use core::net::{IpAddr, SocketAddr};
 use std::collections::BTreeSet;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::mutant;
 
@@ -23,8 +24,7 @@ pub(super) fn members_at(context: &Context<'_>, target: &Word) -> BTreeSet<Membe
     let reports =
         charter.agents(cluster).filter_map(|line| context.observations.latest(line.key.name()));
     reports
-        .flat_map(|observe| &observe.fact)
-        .filter(|fact| fact.key.as_str() == "address")
+        .flat_map(|observe| observe.facts(FactKind::Address))
         .filter(|fact| fact.extra.as_ref().is_some_and(|at| Some(host(at.as_str())) == wanted))
         .filter_map(|fact| fact.value.as_str().parse().ok())
         .collect()

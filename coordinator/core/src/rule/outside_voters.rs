@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::{KeyName, MemberId};
 use quorate_attest::mutant;
 
@@ -33,7 +34,7 @@ pub(super) fn count(context: &Context<'_>, target: &str) -> OutsideVoters {
     for observe in context.observations.fresh(cluster, context.freshness(), context.now) {
         let agent = charter.agent(&observe.agent).filter(|line| !ignored.contains(&line.member));
         let Some(agent) = agent else { continue };
-        for fact in observe.fact.iter().filter(|fact| fact.key.as_str() == "voter") {
+        for fact in observe.facts(FactKind::Voter) {
             let Ok(name) = fact.value.as_str().parse::<MemberId>() else { continue };
             let (witnesses, up) = reported.entry(name).or_default();
             witnesses.extend((agent.member.as_str() != target).then_some(&observe.agent));

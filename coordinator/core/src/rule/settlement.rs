@@ -4,7 +4,7 @@
 //! Only a fresh report counts, so a silent agent blocks nothing. Operators' proposals are exempt. With
 //! parties it takes the reports of f + 1 of them.
 
-use quorate_attest::memory::UNSETTLED_FACT;
+use quorate_attest::agent_statement::FactKind;
 
 use crate::rule::{Context, Denial};
 
@@ -15,7 +15,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let agents = context.charter().agents(&context.proposal.cluster);
     let reports = agents.filter_map(|line| context.observations.latest(line.key.name()));
     let fresh = reports.filter(|it| context.now.since(it.observed) <= context.freshness());
-    let unsettled = fresh.filter(|it| it.fact.iter().any(|it| it.key.as_str() == UNSETTLED_FACT));
+    let unsettled = fresh.filter(|it| it.has(FactKind::Unsettled));
     let agents: Vec<_> = unsettled.map(|report| &report.agent).collect();
     match agents.first() {
         Some(agent) if context.charter().includes_honest_party(agents.iter().copied()) => {

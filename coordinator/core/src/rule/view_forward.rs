@@ -4,7 +4,7 @@
 //! which the executor checks before it acts. With parties, a view counts once f + 1 of them report it
 //! or a later one.
 
-use quorate_attest::agent_statement::Observe;
+use quorate_attest::agent_statement::{FactKind, Observe};
 use quorate_attest::remediation::Kind;
 
 use crate::rule::{Context, Denial};
@@ -47,6 +47,5 @@ fn highest<'a>(context: &Context<'_>, reports: impl Iterator<Item = &'a Observe>
 
 /// Returns the views that an observation reports.
 fn views(observe: &Observe) -> impl Iterator<Item = u64> {
-    let of_view = observe.fact.iter().filter(|fact| fact.key.as_str() == "view");
-    of_view.filter_map(|fact| fact.value.as_str().parse().ok())
+    observe.facts(FactKind::View).filter_map(|fact| fact.value.as_str().parse().ok())
 }

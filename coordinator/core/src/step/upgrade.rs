@@ -1,7 +1,7 @@
 //! The precondition of an amendment that raises the version of the rules.
 
-use quorate_attest::agent_statement::Observe;
-use quorate_attest::charter::{Charter, VERSION_RULE};
+use quorate_attest::agent_statement::{FactKind, Observe};
+use quorate_attest::charter::Charter;
 
 use crate::message::command::MachineVersion;
 use crate::message::rejection::Rejection;
@@ -66,6 +66,6 @@ impl Step<'_> {
 
 /// Returns the version in an agent's `fact version <n>`.
 fn supported(observe: &Observe) -> Option<MachineVersion> {
-    let fact = observe.fact.iter().find(|fact| fact.key.as_str() == VERSION_RULE)?;
+    let fact = observe.facts(FactKind::Version).next()?;
     fact.value.as_str().parse().ok().map(MachineVersion)
 }

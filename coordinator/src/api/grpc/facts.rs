@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_attest::{
-    agent_statement::{Fact, Observe},
+    agent_statement::{Fact, FactKind, Observe},
     charter::AgentLine,
     id::{ClusterId, KeyName},
     log_time::LogTime,
     signed::Signed,
-    start::UNSTARTED_FACT,
 };
 use quorate_core::{Machine, Seen};
 use quorate_proto::{
@@ -113,11 +112,11 @@ fn is_wanted(
     up_until: Option<LogTime>,
 ) -> bool {
     // An agent that has lost its data directory does not know that its member has run.
-    if !about.is_empty() && up_until.is_some() && fact.key.as_str() == UNSTARTED_FACT {
+    if !about.is_empty() && up_until.is_some() && fact.key == FactKind::Unstarted {
         return false;
     }
     let member = fact.value.as_str();
-    let says_up = fact.key.as_str() == "member"
+    let says_up = fact.key == FactKind::Member
         && fact.extra.as_ref().is_some_and(|state| state.as_str() == Seen::Up.as_str());
     about.is_empty() || !says_up || agent.member.as_str() == member || about.contains(member)
 }

@@ -2,7 +2,7 @@
 
 use quorate_attest::shell;
 use quorate_attest::{
-    agent_statement::UNABLE_FACT,
+    agent_statement::FactKind,
     history::{Escalation, Incident},
     id::{ClusterId, IncidentId, ParamKey},
     log_time::LogTime,
@@ -176,7 +176,7 @@ fn unable_agents(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let alarm = |line: &quorate_attest::charter::AgentLine| {
         let observe = machine.state().observations().latest(line.key.name())?;
-        let fact = observe.fact.iter().find(|fact| fact.key.as_str() == UNABLE_FACT)?;
+        let fact = observe.facts(FactKind::Unable).next()?;
         let why = fact.extra.as_ref()?.as_str().replace('~', " ");
         Some(pb::Alarm {
             name: "cannot-vote".to_owned(),

@@ -5,18 +5,16 @@
 //! candidate ahead of its own, and a whole round more if its validator still takes part in consensus.
 //! All hold back while a view change is open or running.
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::history::History;
 use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::reading::CANDIDATE_FACT;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
 use super::found::{AllFound, TrackedFinding};
 use super::{CallResult, Monitor, MonitorState};
-use crate::voter::observe::STALL_FACT;
 
 const KIND: Kind = Kind::ForceViewChange;
 /// The time that a candidate's agent has to propose before the next one may. It is just under two
@@ -96,13 +94,13 @@ impl Monitor {
 /// Returns the facts from which `quorate view-change` proposes where automation does not.
 pub(super) fn facts(found: &AllFound) -> Vec<Fact> {
     let candidates = found.iter().filter(|((kind, _), _)| *kind == KIND).map(|(_, it)| it);
-    let mut lines = Vec::new();
+    let mut facts = Vec::new();
     for TrackedFinding { finding, rank, .. } in candidates {
-        lines.push(format!("{CANDIDATE_FACT} {} {rank}", finding.target));
+        facts.extend(FactKind::Candidate.fact(format!("{} {rank}", finding.target)));
         let params = finding.params.iter().filter(|_| *rank == 0);
-        lines.extend(params.map(|param| format!("{STALL_FACT} {param}")));
+        facts.extend(params.filter_map(|param| FactKind::Stall.fact(param)));
     }
-    lines.iter().filter_map(|line| line.parse().ok()).collect()
+    facts
 }
 
 /// Returns the length of `count` turns in milliseconds.

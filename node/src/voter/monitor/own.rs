@@ -1,12 +1,9 @@
 //! Publishes facts about the stopped member and fencing devices, and tracks their delivery.
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
-use quorate_attest::memory::UNSETTLED_FACT;
-use quorate_attest::reading::IDLE_FACT;
-use quorate_attest::start::{STOPPED_BY_HAND_FACT, UNSTARTED_FACT};
-use quorate_attest::watch::{HOST_FACT, HostMode};
+use quorate_attest::watch::HostMode;
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
@@ -14,8 +11,8 @@ use crate::gate::grounds::report_roster;
 use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
 use crate::observe::own_health::needs_restart;
+use crate::probe::Reading;
 use crate::probe::detect::Suspicion;
-use crate::probe::{NO_RESTART_FACT, Reading};
 use crate::reading::Readings;
 use crate::voter::observe::{Observer, add_place, facts, fit};
 
@@ -60,10 +57,10 @@ impl Monitor {
                 add_place(&mut facts, place);
             }
             if state.is_starting && !runs {
-                facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
+                facts.extend(FactKind::Starting.fact(&self.member));
             }
             if self.adapters.agent().is_unstarted() && !runs {
-                facts.extend(format!("{UNSTARTED_FACT} {}", self.member).parse::<Fact>().ok());
+                facts.extend(FactKind::Unstarted.fact(&self.member));
             }
             if self.adapters.agent().is_stopped_by_hand() && !runs {
                 facts.extend(self.stopped_by_hand());
@@ -73,20 +70,20 @@ impl Monitor {
             }
             let is_idle = self.adapters.agent().readings().is_some_and(Readings::is_idle);
             if is_idle && runs {
-                facts.extend(format!("{IDLE_FACT} {}", self.member).parse::<Fact>().ok());
+                facts.extend(FactKind::Idle.fact(&self.member));
             }
             facts.extend(state.chain_facts.facts());
             if let open @ 1.. = view.differences().len() {
-                facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
+                facts.extend(FactKind::Unsettled.fact(open));
             }
             facts.extend(self.recovery_facts(history));
             let mode = self.adapters.agent().host_mode();
             if mode != HostMode::Armed || history.charter().is_watched(&self.cluster) {
-                facts.extend(format!("{HOST_FACT} {} {mode}", self.member).parse::<Fact>().ok());
+                facts.extend(FactKind::Host.fact(format!("{} {mode}", self.member)));
             }
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() {
-                facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
+                facts.extend(FactKind::Agent.fact(format!("{} running", self.member)));
             }
             report_roster(&view, &self.cluster, &mut facts);
             let signals = self.shelf.signals();
@@ -106,14 +103,14 @@ impl Monitor {
         self.adapters.agent().own_health().condition().filter(|it| !needs_restart(*it))?;
         let failure =
             Suspicion { member: self.member.clone(), reading: Reading::Down, since, failures: 0 };
-        let fact = format!("{NO_RESTART_FACT} {}", self.member).parse().ok();
+        let fact = FactKind::NoRestart.fact(&self.member);
         fact.filter(|_| !self.leads_to_failover(charter, &failure))
     }
 
     /// Returns the fact of a stop by hand, if this host can start its member.
     fn stopped_by_hand(&self) -> Option<Fact> {
         self.adapters.remains.service()?;
-        format!("{STOPPED_BY_HAND_FACT} {}", self.member).parse().ok()
+        FactKind::StoppedByHand.fact(&self.member)
     }
 
     /// Takes note of who has it; what too few have is due again. A withdrawal counts where it is durable

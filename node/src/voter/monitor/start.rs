@@ -1,12 +1,12 @@
 //! The monitor's part in first and cold starts: its facts, its vote, and leaving the members alone.
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
-use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind};
+use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, StartKind};
 
 use super::{Monitor, MonitorState};
 use crate::host::hold::Standstill;
@@ -28,7 +28,7 @@ impl Monitor {
             words.push(HAS_RUN_WORD);
         }
         words.extend(declares.then_some(DECLARE_WORD));
-        words.iter().filter_map(|word| format!("{RECOVERY_FACT} {word}").parse().ok()).collect()
+        words.iter().filter_map(|word| FactKind::Recovery.fact(word)).collect()
     }
 
     fn has_run(&self, history: &History) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
@@ -44,7 +44,7 @@ impl OutsideVoters {
     pub(super) fn facts(&self) -> impl Iterator<Item = Fact> {
         self.works.iter().filter_map(|(voter, works)| {
             let reading = if *works { Reading::Up } else { Reading::Unreachable };
-            format!("voter {voter} {}", reading.word()).parse().ok()
+            FactKind::Voter.fact(format!("{voter} {}", reading.word()))
         })
     }
 }

@@ -1,6 +1,6 @@
 //! The fact `abstains <proposal> <reason>`, by which an observer tells operators why it does not vote.
 
-use quorate_attest::agent_statement::{Fact, UNABLE_FACT};
+use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::id::ProposalId;
 
 /// The longest word of a fact.
@@ -15,18 +15,15 @@ const SHORTENED: &str = "...~(see~the~agent's~log)";
 pub struct Abstention;
 
 impl Abstention {
-    /// The key of the fact.
-    pub const KEY: &str = "abstains";
-
     /// Returns the fact that gives `why` for `proposal`; none for an empty reason.
     #[must_use]
     pub fn fact(proposal: ProposalId, why: &str) -> Option<Fact> {
-        format!("{} {proposal} {}", Self::KEY, word(why)).parse().ok()
+        FactKind::Abstains.fact(format!("{proposal} {}", word(why)))
     }
 
     /// Returns the fact `unable vote <reason>`: this agent cannot record any vote.
     pub(crate) fn unable(why: &str) -> Option<Fact> {
-        format!("{UNABLE_FACT} vote {}", word(why)).parse().ok()
+        FactKind::Unable.fact(format!("vote {}", word(why)))
     }
 
     /// Returns the reason in a fact's values, if the fact is about `proposal`.

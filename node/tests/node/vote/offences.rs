@@ -1,12 +1,12 @@
 //! One offence bans once. Each question goes to a new monitor, so only the file remembers.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_node::config::Automation;
 use quorate_node::log::quorum::{OpenProposal, Stage};
-use quorate_node::voter::vote::Abstention;
 use tempfile::TempDir;
 
 use super::watchman_verifying;
@@ -47,7 +47,7 @@ impl Observer {
                 return Some(Ok(()));
             }
             let mut facts = told.observations.iter().flat_map(|signed| &signed.statement.fact);
-            let fact = facts.find(|fact| fact.key.as_str() == Abstention::KEY)?;
+            let fact = facts.find(|fact| fact.key == FactKind::Abstains)?;
             Some(Err(fact.to_string().replace('~', " ")))
         });
         let answer = answer.await;

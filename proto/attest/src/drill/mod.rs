@@ -8,14 +8,14 @@ mod rehearsal;
 mod report;
 mod standing;
 
-pub use self::rehearsal::{ASK_FACT, Approval, Rehearsal, VOTE_FACT, Votes};
+pub use self::rehearsal::{Approval, Rehearsal, Votes};
 pub use self::report::{DrillRefused, DrillReport, Restored};
 pub use self::standing::{Last, Standing};
 
-use crate::agent_statement::{Fact, Observe};
+use crate::agent_statement::{Fact, FactKind, Observe};
 
 /// Returns the two words of each fact with this key.
-fn facts<'a>(observe: &'a Observe, key: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+fn facts<'a>(observe: &'a Observe, key: FactKind) -> impl Iterator<Item = (&'a str, &'a str)> {
     let words = |fact: &'a Fact| Some((fact.value.as_str(), fact.extra.as_ref()?.as_str()));
-    observe.fact.iter().filter(move |fact| fact.key.as_str() == key).filter_map(words)
+    observe.facts(key).filter_map(words)
 }

@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 use super::facts;
-use crate::agent_statement::{Fact, Observe};
+use crate::agent_statement::{Fact, FactKind, Observe};
 use crate::charter::Charter;
 use crate::id::{Digest, KeyName, Nonce, Origin, Word};
 use crate::key::NoteSigner;
@@ -19,10 +19,6 @@ use crate::remediation::Kind;
 use crate::text::{Statement as _, UnknownWord};
 use crate::vote::{Vote, VoteChoice};
 
-/// The key of the fact `drill-ask <backup> <started>`.
-pub const ASK_FACT: &str = "drill-ask";
-/// The key of the fact `drill-vote <proposal> <signature>`.
-pub const VOTE_FACT: &str = "drill-vote";
 /// The time from a drill's start to the expiry of its proposal.
 const OPEN_FOR: Span = Span::from_secs(600);
 
@@ -60,14 +56,14 @@ pub struct Votes {
 impl Rehearsal {
     /// Reads the request in an agent's observation.
     pub fn of(observe: &Observe) -> Option<Self> {
-        let (backup, started) = facts(observe, ASK_FACT).next()?;
+        let (backup, started) = facts(observe, FactKind::DrillAsk).next()?;
         let agent = observe.agent.clone();
         Some(Self { agent, backup: backup.parse().ok()?, started: started.parse().ok()? })
     }
 
     /// Returns the fact that asks the observers to vote.
     pub fn fact(&self) -> Option<Fact> {
-        format!("{ASK_FACT} {} {}", self.backup, self.started).parse().ok()
+        FactKind::DrillAsk.fact(format!("{} {}", self.backup, self.started))
     }
 
     /// Returns the rehearsed proposal; `None` if the charter has no such agent.
@@ -109,7 +105,7 @@ impl Rehearsal {
         let proposal = self.proposal(charter)?;
         let line = signer.sign(&Vote::on(&proposal, VoteChoice::Approve)).to_string();
         let signature: Word = line.rsplit_once(' ')?.1.parse().ok()?;
-        let fact = format!("{VOTE_FACT} {} {signature}", proposal.id()).parse().ok()?;
+        let fact = FactKind::DrillVote.fact(format!("{} {signature}", proposal.id()))?;
         Some((Approval { agent: signer.vkey().name().clone(), signature }, fact))
     }
 
@@ -119,7 +115,7 @@ impl Rehearsal {
         let (id, vote) =
             (proposal.id().to_string(), Vote::on(&proposal, VoteChoice::Approve).text());
         let delivered = observations.iter().filter_map(|observe| {
-            let (_, signature) = facts(observe, VOTE_FACT).find(|(of, _)| *of == id)?;
+            let (_, signature) = facts(observe, FactKind::DrillVote).find(|(of, _)| *of == id)?;
             Some(Approval { agent: observe.agent.clone(), signature: signature.parse().ok()? })
         });
         delivered.filter(|approval| approval.signs(charter, &vote)).collect()

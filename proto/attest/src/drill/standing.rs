@@ -1,14 +1,9 @@
 //! The state of one agent's drills, as facts of its observations.
 
 use super::facts;
-use crate::agent_statement::{Fact, Observe};
+use crate::agent_statement::{Fact, FactKind, Observe};
 use crate::log_time::{LogTime, Span};
 use crate::text::{or_word, zero_or};
-
-/// The key of the fact `drill running|idle <due, or 0>`.
-const STATE_FACT: &str = "drill";
-/// The key of the fact `drill-last passed|failed <finished>/<recovery ms>/<data age ms>`.
-const LAST_FACT: &str = "drill-last";
 
 /// The state of one agent's drills.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -37,8 +32,8 @@ pub struct Last {
 impl Standing {
     /// Reads the state from an observation; `None` if the agent runs no drills.
     pub fn of(observe: &Observe) -> Option<Self> {
-        let (state, due) = facts(observe, STATE_FACT).next()?;
-        let last = facts(observe, LAST_FACT).next().and_then(|(result, figures)| {
+        let (state, due) = facts(observe, FactKind::Drill).next()?;
+        let last = facts(observe, FactKind::DrillLast).next().and_then(|(result, figures)| {
             let mut figures = figures.split('/');
             Some(Last {
                 finished: figures.next()?.parse().ok()?,
@@ -53,12 +48,12 @@ impl Standing {
     /// Returns the facts that publish it.
     pub fn facts(&self) -> Vec<Fact> {
         let state = if self.running { "running" } else { "idle" };
-        let state = format!("{STATE_FACT} {state} {}", or_word(self.due.as_ref(), "0"));
+        let state = FactKind::Drill.fact(format!("{state} {}", or_word(self.due.as_ref(), "0")));
         let last = self.last.map(|Last { finished, passed, recovery, data_age }| {
             let result = if passed { "passed" } else { "failed" };
-            format!("{LAST_FACT} {result} {finished}/{recovery}/{data_age}")
+            FactKind::DrillLast.fact(format!("{result} {finished}/{recovery}/{data_age}"))
         });
-        last.into_iter().chain([state]).filter_map(|line| line.parse().ok()).collect()
+        last.into_iter().chain([state]).flatten().collect()
     }
 
     /// Returns whether no drill has passed in time. It needs no new report, so a silent agent

@@ -29,10 +29,6 @@ use crate::id::Word;
 use crate::preflight::Loss;
 use crate::text::{UnknownWord, words};
 
-/// The key of the fact `idle <member>`: the agent's own member answers, but does not participate.
-pub const IDLE_FACT: &str = "idle";
-/// The key of the fact `candidate <target> <rank>`: a view change there may end the stall. 0 is best.
-pub const CANDIDATE_FACT: &str = "candidate";
 /// Most forks of one reading.
 pub const FORKS_MAX: usize = 16;
 

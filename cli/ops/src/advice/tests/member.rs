@@ -15,14 +15,14 @@
 //!
 //! A member has a reading only if a word describes one.
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::data::{Finding, KnownData, Mark};
 use quorate_attest::reading::health::{Health, Peer, Trouble};
-use quorate_attest::reading::{CANDIDATE_FACT, IDLE_FACT, Reading, ReadingNote, Role, Source};
-use quorate_attest::start::{FENCED_FACT, STARTING_FACT, STOPPED_FACT};
+use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
 use quorate_proto::pb::v1::{AgentState, Fact, MemberState, MemberStatus};
 use quorate_proto::planner::Answers;
 use quorate_world::{CLUSTER, NETWORK};
@@ -32,9 +32,9 @@ pub(super) fn agent(member: &str) -> String {
 }
 
 /// Returns a fresh fact of the agent of `member`.
-pub(super) fn fact(member: &str, key: &str, values: &[&str]) -> Fact {
+pub(super) fn fact(member: &str, key: FactKind, values: &[&str]) -> Fact {
     let values = values.iter().map(ToString::to_string).collect();
-    Fact { agent: agent(member), key: key.to_owned(), values, fresh: true, ..Fact::default() }
+    Fact { agent: agent(member), key: key.to_string(), values, fresh: true, ..Fact::default() }
 }
 
 /// Adds the member `id`, which `words` describe, to `answers`.
@@ -69,7 +69,7 @@ pub(super) fn add(answers: &mut Answers, id: &MemberId, words: &str) {
     }
     if status.agent_state() == AgentState::Live {
         // Every live agent signs some fact.
-        answers.facts.push(fact(name, "place", &[name, "/data"]));
+        answers.facts.push(fact(name, FactKind::Place, &[name, "/data"]));
     }
     if is_read {
         note.reading.position = status.position;
@@ -180,18 +180,22 @@ fn set_standing(answers: &mut Answers, id: &MemberId, word: &str) -> Option<()> 
     let digest = || Digest::of(name.as_bytes()).to_string();
     let charter = answers.charter.as_mut()?;
     match word {
-        "held" => answers.facts.push(fact(name, STOPPED_FACT, &[name, &digest()])),
+        "held" => answers.facts.push(fact(name, FactKind::Stopped, &[name, &digest()])),
         "held-anew" => {
-            answers.facts.push(fact(name, STOPPED_FACT, &[name, &Digest::of(b"anew").to_string()]));
+            answers.facts.push(fact(
+                name,
+                FactKind::Stopped,
+                &[name, &Digest::of(b"anew").to_string()],
+            ));
         }
-        "gated" => answers.facts.push(fact(name, STOPPED_FACT, &[name])),
-        "idle" => answers.facts.push(fact(name, IDLE_FACT, &[name])),
+        "gated" => answers.facts.push(fact(name, FactKind::Stopped, &[name])),
+        "idle" => answers.facts.push(fact(name, FactKind::Idle, &[name])),
         "candidate" => {
-            answers.facts.push(fact(name, CANDIDATE_FACT, &[&format!("member:{name}"), "0"]));
+            answers.facts.push(fact(name, FactKind::Candidate, &[&format!("member:{name}"), "0"]));
         }
-        "starting" => answers.facts.push(fact(name, STARTING_FACT, &[name])),
+        "starting" => answers.facts.push(fact(name, FactKind::Starting, &[name])),
         "proof" | "stale-proof" => {
-            let proof = fact("n1", FENCED_FACT, &[name, &digest()]);
+            let proof = fact("n1", FactKind::Fenced, &[name, &digest()]);
             answers.facts.push(Fact { fresh: word == "proof", ..proof });
         }
         "banned" | "isolated" => {

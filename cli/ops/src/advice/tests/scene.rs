@@ -18,17 +18,16 @@
 
 use std::sync::LazyLock;
 
-use quorate_attest::agent_statement::Effect;
+use quorate_attest::agent_statement::{Effect, FactKind};
 use quorate_attest::charter::{MemberLine, RuleLine, Version};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::LogTime;
-use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::number::{Incarnation, LeafIndex};
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::reading::ClusterReadings;
-use quorate_attest::start::{RECOVERY_FACT, START_PARAM};
+use quorate_attest::start::START_PARAM;
 use quorate_proto::pb::v1::{
     Action, ClusterStatus, ClusterVerdict, Decision, DecisionState, Execution, Param, Proposal,
     ProposalState, Refusal, ServiceState, Tally, ValidatorRole, Voter,
@@ -95,7 +94,9 @@ impl Scene {
                 charter.rule.push(RuleLine { scope: Scope::All, rule, value });
             }
             ["recovery", ref words @ ..] => {
-                answers.facts.extend(words.iter().map(|word| fact("n1", RECOVERY_FACT, &[word])));
+                answers
+                    .facts
+                    .extend(words.iter().map(|word| fact("n1", FactKind::Recovery, &[word])));
             }
             ["verdict", state, ref cause @ ..] => answers.verdict = Some(verdict(state, cause)),
             ["proposal", id, kind, target, ref words @ ..] => {
@@ -117,12 +118,14 @@ impl Scene {
                 answers.verdict.as_mut().unwrap().step = FirstStep::PermitHosts.as_str().to_owned();
             }
             ["watching", ref members @ ..] => {
-                answers.facts.extend(members.iter().map(|it| fact(it, "host", &[it, "watching"])));
+                answers
+                    .facts
+                    .extend(members.iter().map(|it| fact(it, FactKind::Host, &[it, "watching"])));
             }
             ["keys"] => self.has_keys = true,
             ["no-leader"] => answers.has_leader = false,
             ["no-charter"] => self.has_charter = false,
-            ["unsettled"] => answers.facts.push(fact("n1", UNSETTLED_FACT, &[])),
+            ["unsettled"] => answers.facts.push(fact("n1", FactKind::Unsettled, &[])),
             ["other-clusters"] => answers.has_other_clusters = true,
             ["--context", name] => self.context = Some(name.to_owned()),
             ["--member", member] => self.choices.member = Some(member.parse().unwrap()),

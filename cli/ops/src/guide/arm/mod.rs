@@ -8,9 +8,10 @@ mod turn;
 
 use std::collections::BTreeMap;
 
+use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
-use quorate_attest::watch::{HOST_FACT, HostMode};
+use quorate_attest::watch::HostMode;
 use quorate_proto::pb::v1::{Consistency, Fact};
 
 use crate::advice::ungated_hosts;
@@ -32,7 +33,7 @@ async fn modes(
     let facts = session.facts(cluster.as_str(), Consistency::Linearizable.into()).await?.facts;
     let mut modes = BTreeMap::new();
     for line in charter.agents(cluster) {
-        let is_own = |it: &&Fact| it.key == HOST_FACT && it.agent == line.key.name().as_str();
+        let is_own = |it: &&Fact| it.key == FactKind::Host && it.agent == line.key.name().as_str();
         if let Some(mode) = facts.iter().find(is_own).and_then(|it| it.values.last()?.parse().ok())
         {
             modes.insert(line.member.clone(), mode);
