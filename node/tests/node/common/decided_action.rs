@@ -9,6 +9,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_harness::wait::until_true;
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
 use quorate_node::host::clock::Clock;
@@ -129,8 +130,12 @@ impl DecidedAction {
     pub(crate) async fn cut_off_after_start(&mut self) {
         let was = self.stage.target.behaviour;
         self.plays(Behaviour::Hangs);
-        let cut = tokio::time::timeout(Duration::from_millis(300), self.execute()).await;
-        assert!(cut.is_err(), "it hangs");
+        let sign = self.stage.target.sign_of_hanging();
+        tokio::select! {
+            settled = self.execute() => panic!("it does not hang: {settled:?}"),
+            () = until_true("the start", Duration::from_secs(30), || sign.exists()) => {}
+        }
+        fs::remove_file(sign).expect("remove");
         self.plays(was);
     }
 

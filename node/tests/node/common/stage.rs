@@ -91,6 +91,11 @@ impl Target {
         fs::read_to_string(&self.effects).map_or(0, |text| text.lines().count())
     }
 
+    /// The file that it creates when it begins to hang.
+    pub(crate) fn sign_of_hanging(&self) -> PathBuf {
+        self.effects.with_extension("hangs")
+    }
+
     /// How often it refused its rollback.
     pub(crate) fn refusals(&self) -> usize {
         let file = self.effects.with_extension("refusals");
@@ -196,6 +201,7 @@ impl Adapter for Target {
         match self.behaviour {
             Behaviour::DieBeforeEffect => die(),
             Behaviour::Hangs => {
+                fs::write(self.sign_of_hanging(), "").expect("write");
                 order.stop.cancelled().await;
                 return Execution::new(Answer::Unknown, "stopped");
             }
