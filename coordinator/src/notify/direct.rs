@@ -35,7 +35,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const ALONE_AFTER: Duration = Duration::from_secs(5);
 /// The same for a process that has never had a quorum: the other hosts may be booting too.
 const ALONE_AFTER_START: Duration = Duration::from_secs(10);
-/// The time for the plans of one look. After it, a page names `status`.
+/// The time for the plans of one look. After it, a page keeps its command, or names `status`.
 const PLAN_WITHIN: Duration = Duration::from_secs(2);
 
 type ByCluster<T> = BTreeMap<ClusterId, T>;
@@ -96,6 +96,11 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, advise: Advise, 
         let mut services = streaks.see(&all, notifier.handle.clock().now());
         for (cluster, advised) in advise(all, PLAN_WITHIN).await {
             services.entry(cluster).and_modify(|service| service.facts.advise(advised));
+        }
+        for (cluster, before) in notifier.services().iter() {
+            if let Some(service) = services.get_mut(cluster) {
+                service.facts.keep_command(&before.facts);
+            }
         }
         discard_old_starts(&mut services, &notifier.own.read());
         discard_old_starts(&mut services, &notifier.outboxes.read());

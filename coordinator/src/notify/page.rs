@@ -240,6 +240,23 @@ mod tests {
     }
 
     #[test]
+    fn a_late_plan_does_not_update_the_page_of_the_same_trouble() {
+        let before = Scene::new(Condition::Down, 0);
+        let page = before.pager(12).current(None).unwrap();
+        for (missing, next, is_kept) in
+            [("n2 n3", "", true), ("n2", "", false), ("n2 n3", "Free some space", false)]
+        {
+            let mut scene = Scene::new(Condition::Down, 0);
+            let [command, step, next] = ["quorate status", "status", next].map(str::to_owned);
+            let facts = &mut scene.service.facts;
+            missing.clone_into(&mut facts.missing);
+            facts.advise(ClusterVerdict { command, step, next, ..Default::default() });
+            facts.keep_command(&before.service.facts);
+            assert_eq!(scene.pager(60).current(Some(&page)).unwrap() == page, is_kept);
+        }
+    }
+
+    #[test]
     fn the_page_says_what_is_down_since_when_and_what_to_run_where() {
         let scene = Scene::new(Condition::Down, 0);
         let page = scene.pager(12).current(None).unwrap();

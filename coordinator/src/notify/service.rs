@@ -153,6 +153,22 @@ impl Facts {
             self.command = advised.command;
         }
     }
+
+    /// Keeps the command of the look `before` if this one got no plan for the same trouble. Each late plan
+    /// would otherwise update the page twice. Such a command plans again before it acts.
+    pub(super) fn keep_command(&mut self, before: &Self) {
+        let is_unplanned = self.step == Some(FirstStep::Status) && self.next.is_empty();
+        let is_same = self.state == before.state
+            && self.cause == before.cause
+            && self.missing == before.missing
+            && self.member_causes == before.member_causes;
+        // The verdict itself names permits and the end of a halt, for as long as they are due.
+        let was_planned = before.step.is_some_and(|step| step != FirstStep::PermitHosts);
+        if is_unplanned && is_same && was_planned {
+            self.step = before.step;
+            self.command.clone_from(&before.command);
+        }
+    }
 }
 
 /// One cluster's verdict and its recent past.

@@ -1,6 +1,7 @@
 //! The verdict on a cluster: whether it serves, since when, and why.
 //!
-//! It authorises and advises nothing: the planner names the next step. `status`, `doctor`, the board, the metrics and notifications all show it.
+//! It authorises and advises nothing: the planner names the next step. `status`, `doctor`, the board,
+//! the metrics and notifications all show it.
 
 mod describe;
 mod evidence;
