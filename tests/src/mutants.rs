@@ -376,6 +376,8 @@ pub const ALL: &[Mutant] = &[
         "the gate starts a member whose own command asks for a single-node cluster"),
     mutant("gate-ignores-data-directory", "one-survivor", "lost-flags",
         "a member founds an empty cluster in another directory than the gate's"),
+    mutant("verdict-ignores-the-dead", "one-survivor", "dead-answers",
+        "a declaration is effective although a dead member answers beside the survivor"),
     mutant("starts-before-its-time", "one-survivor", "gates",
         "the survivor starts while other gates may still open on stale state"),
     mutant("second-survivor", "one-survivor", "declare-dead",

@@ -19,7 +19,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::app::rehearsal::{STEP_VARIABLE, SandboxPlan, Step};
+use quorate_node::app::rehearsal::{Kept, STEP_VARIABLE, SandboxPlan, Step};
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
 use quorate_node::host::cause_lines;
@@ -134,7 +134,7 @@ impl Steps {
         &self,
         mirror: &Mirror,
         plan: &SandboxPlan,
-        kept: Option<u64>,
+        kept: Kept,
         reads: &mut Reads,
     ) -> Result<u64, String> {
         let ended = thread::scope(|scope| {

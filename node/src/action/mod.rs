@@ -10,7 +10,9 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
+pub mod alone;
 pub mod chain;
+mod declared;
 pub(crate) mod fencing;
 mod forecast;
 mod parameters;
@@ -38,6 +40,7 @@ use quorate_attest::remediation::Kind;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::declared::Declared;
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub(crate) use self::permit::PermitOffers;
 pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};

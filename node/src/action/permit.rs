@@ -193,6 +193,16 @@ impl PermitOffers {
     pub(crate) fn forgo(&self, token: FencingToken) -> Result<(), NotOffered> {
         self.0.forgo(token)
     }
+
+    /// Returns whether a gate has taken the permission of the declaration that is being executed.
+    pub(crate) fn is_taken(&self) -> bool {
+        matches!(*self.0.0.borrow(), State::Taken(_))
+    }
+
+    /// Returns whether that permission was given up.
+    pub(crate) fn is_forgone(&self) -> bool {
+        matches!(*self.0.0.borrow(), State::Forgone(_))
+    }
 }
 
 /// A guard that keeps the permission armed until the execution ends.

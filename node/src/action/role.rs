@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 
+use super::alone::StartAlone;
 use super::chain::Chain;
 use super::{
     Action, Adapter, Finding, MemberReader, Observation, Precondition, RestartJudge, Snapshots,
@@ -28,7 +28,7 @@ pub struct Roles<'a> {
     pub reader: Option<&'a dyn MemberReader>,
     pub starts: Option<&'a dyn Starts>,
     pub chain: Option<&'a dyn Chain>,
-    pub rehearsal: Option<&'a dyn AloneSteps>,
+    pub rehearsal: Option<&'a dyn StartAlone>,
 }
 
 impl Roles<'_> {
@@ -36,33 +36,6 @@ impl Roles<'_> {
     pub async fn position(self, deadline: Duration) -> Option<u64> {
         self.cluster?.position(deadline).await
     }
-}
-
-/// The directories that a recovery writes.
-#[derive(Debug, Clone, Default)]
-pub struct Footprint {
-    /// Those with the member's data.
-    pub data: Vec<PathBuf>,
-    /// Further ones, as for its logs or settings.
-    pub other: Vec<PathBuf>,
-    /// The one for copies of the data.
-    pub copies: PathBuf,
-}
-
-/// The role of an adapter whose start alone or promotion can be rehearsed.
-///
-/// The steps change the data and ask for no permission, so only a sandbox may run them.
-#[async_trait]
-pub trait AloneSteps: Send + Sync + fmt::Debug {
-    /// Asks for the directories. It changes nothing.
-    async fn footprint(&self) -> Result<Footprint, String>;
-
-    /// Reads the stopped member and prepares its data. Returns its position, if the system can tell it.
-    async fn before_start(&self) -> Result<Option<u64>, String>;
-
-    /// Runs the remaining steps, and waits `within` that time until the member serves the data that was
-    /// at the position `kept`. Returns its new position.
-    async fn after_start(&self, kept: Option<u64>, within: Duration) -> Result<u64, String>;
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.

@@ -14,17 +14,19 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::action::Permits;
-use crate::action::role::Footprint;
+use crate::action::alone::{Footprint, NO_STEPS};
+use crate::action::{Action, Permits, Prepared, Witness, plan_of};
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::drill::recovery::{self, NO_STEPS, Outcome};
+use crate::drill::recovery::{self, Outcome};
 use crate::gate::{Gate, Marks, alone_launch};
 use crate::host::clock::Clock;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
 use crate::host::{GateConfig, ProcessConfig};
 use crate::member::service::Manager;
+use crate::remediations::declare::rehearsal;
+pub use crate::remediations::declare::rehearsal::Kept;
 
 /// The variable that holds a [`Step`] as JSON. Arguments would show its secrets to other users.
 pub const STEP_VARIABLE: &str = "QUORATE_REHEARSAL_STEP";
@@ -65,12 +67,12 @@ pub struct SandboxPlan {
 pub enum Step {
     /// Returns the [`SandboxPlan`], on the real host.
     Plan,
-    /// Reads and prepares the copy, and returns its position.
+    /// Reads and prepares the copy, and returns what it held.
     Before(MemberCommand),
     /// Becomes the member, as the gate of a survivor does.
     Start(MemberCommand),
-    /// Returns the position that the member serves, given the one that was read before.
-    After(MemberCommand, Option<u64>),
+    /// Returns the position that the member serves, given what it held before.
+    After(MemberCommand, Kept),
     /// Stores the outcome and the files that it depends on, on the real host.
     Record(Outcome, BTreeSet<PathBuf>),
 }
@@ -103,6 +105,7 @@ async fn run(mut config: Config) -> Result<Value, String> {
     let kind = recovery::kind_of(&adapters);
     let adapter = adapters.of(kind).map_err(|_| NO_STEPS)?;
     let steps = adapter.roles().rehearsal.ok_or(NO_STEPS)?;
+    let prepared = prepared(kind, &config)?;
     match step {
         Step::Plan => {
             let plan = plan(&config, &adapters, steps.footprint().await?).await?;
@@ -111,7 +114,8 @@ async fn run(mut config: Config) -> Result<Value, String> {
         Step::Before(_) => {
             // In the sandbox, the data directory is the copy.
             Marks::of(&config).remove().map_err(text)?;
-            steps.before_start().await.map(Value::from)
+            let kept = rehearsal::before(steps, prepared, config.verify).await?;
+            serde_json::to_value(kept).map_err(text)
         }
         Step::Start(command) => {
             let launch = command.launch(kind, &config, &gate)?;
@@ -119,11 +123,25 @@ async fn run(mut config: Config) -> Result<Value, String> {
             let program = launch.program().unwrap_or(Path::new("the member")).display();
             Err(format!("cannot start {program}: {}", launch.exec()))
         }
-        Step::After(_, kept) => steps.after_start(kept, config.verify).await.map(Value::from),
+        Step::After(_, kept) => {
+            let counts_anew = adapter.roles().starts.is_some_and(|it| it.begins_history());
+            rehearsal::after(steps, prepared, (kept, counts_anew), config.verify)
+                .await
+                .map(Value::from)
+        }
         Step::Record(outcome, files) => {
             recovery::record(&config, &adapters, outcome, files).await.map(Value::from)
         }
     }
+}
+
+/// Returns a request that leaves only this member, and has no witness.
+fn prepared(kind: Kind, config: &Config) -> Result<Prepared, String> {
+    let target = format!("cluster:{}", config.cluster).parse().map_err(text)?;
+    let params = vec![format!("survivor {}", config.member).parse().map_err(text)?];
+    let action = Action { kind, target, params };
+    let plan = plan_of(&"rehearsal".parse().map_err(text)?, &action);
+    Ok(Prepared { action, plan, witness: Witness::default(), preconditions: Vec::new() })
 }
 
 impl MemberCommand {

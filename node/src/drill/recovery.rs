@@ -16,6 +16,7 @@ use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
 use serde::{Deserialize, Serialize};
 
+use crate::action::alone::NO_STEPS;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
@@ -31,7 +32,6 @@ const FILE: Format<Record, Forget> = Format::new(
 );
 /// The drop-ins that give an installed agent its rights.
 const DROP_INS: &str = "/etc/systemd/system/quorate-agent.service.d";
-pub(crate) const NO_STEPS: &str = "this agent's adapter has no recovery that can run on a copy";
 
 /// The result of a rehearsal, with its measurement or its cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -186,8 +186,7 @@ impl Executor {
     pub(super) async fn check_still_off(&self, order: &VerifiedDecision) -> Result<(), String> {
         let view = self.view.borrow().clone();
         let own = view.history().and_then(|history| history.charter().agent(&self.name));
-        let is_survivor =
-            own.is_some_and(|line| order.action.param("survivor") == Some(line.member.as_str()));
+        let is_survivor = own.is_some_and(|line| order.action.leaves(line.member.as_str()));
         let has_skipped = matches!(order.wait, GateWait::Skipped(_));
         if !is_survivor || has_skipped || order.orders != Orders::Action {
             return Ok(());

@@ -39,9 +39,9 @@ impl Planned {
     pub(super) fn by(action: &Action, readings: &Readings) -> Option<Self> {
         let view = readings.view.borrow().clone();
         let own = view.history()?.charter().agent(&readings.name)?.member.clone();
-        let survivor = action.param("survivor").filter(|_| action.kind.touch() == Touch::Replace);
-        if let Some(survivor) = survivor {
-            return (survivor == own.as_str()).then_some(Self::Alone);
+        if let Some(declared) = action.declared().filter(|_| action.kind.touch() == Touch::Replace)
+        {
+            return (declared.survivor == own.as_str()).then_some(Self::Alone);
         }
         let is_other =
             action.target.as_str().strip_prefix("member:").is_some_and(|it| it != own.as_str());

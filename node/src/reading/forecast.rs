@@ -74,20 +74,19 @@ impl Forecast {
             });
         }
         add_readings(all, &names, &measured.members);
-        let declares = action.param("survivor").is_some();
+        let declared = action.declared();
         // For other actions, an adapter's default position is that of the data before them.
-        let position = measured.position.filter(|_| measured.replaces_data || declares);
+        let position = measured.position.filter(|_| measured.replaces_data || declared.is_some());
         let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
         let mut counted = all.clone();
-        if declares {
+        if let Some(declared) = declared {
             let is_own_data = !measured.replaces_data;
             if is_own_data && kept.position.is_some() {
                 add_readings(all, &names, &[(own.clone(), kept.clone())].into());
             } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
                 kept = all.of(own).map_or(kept, |last| last.reading.clone());
             }
-            let ended = action.lines("dead").chain(action.lines("fenced"));
-            let ended = Vec::from_iter(ended.filter_map(|it| it.value.as_str().parse().ok()));
+            let ended = Vec::from_iter(declared.ended().filter_map(|name| name.parse().ok()));
             let is_left_behind = history.is_left_behind(&readings.cluster, own);
             let (params, ended) = (action.params.as_slice(), ended.as_slice());
             let change = Change::Declaration { params, ended, is_own_data, is_left_behind };

@@ -468,9 +468,13 @@ async fn a_refused_permit_fails_the_declaration_and_restarts_the_stopped_member(
     let own = StandIn { believes: ClusterView::NoLeader, ..StandIn::default() };
     let survivor = Survivor::start(own, nowhere().await, nowhere().await).await;
     let prepared = prepare(&survivor.adapter, &declaration()).await.expect("it is prepared");
+    let member = survivor.base.path().join("data/member");
+    std::fs::create_dir(&member).expect("a directory");
     // Nobody has armed it: no executor carries this out.
     let done = survivor.adapter.execute(&prepared, &order(Duration::from_secs(30))).await;
     assert_eq!(done.answer, Answer::Failed, "{done:?}");
+    assert!(done.detail.contains("not a declaration that this agent executes"), "{done:?}");
+    assert!(!member.join(".quorate-raise").exists(), "its prepared data is taken back");
     assert!(survivor.supervisor.find().is_some(), "it runs again");
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter, Carried, Permits, Prepared};
+use quorate_node::action::{Action, Adapter, Carried, Order, Permits, Prepared};
 use quorate_node::config::{Config, ConfigError};
 
 use crate::common::adapter::{SOON, action_with, order, try_prepare};
@@ -82,8 +82,8 @@ async fn a_failed_precondition_leaves_the_survivor_untouched() {
     let alive = TcpListener::bind("127.0.0.1:0").expect("a port");
     let alive = format!(r#""n2", probe = "tcp://{}""#, alive.local_addr().expect("an address"));
     for (from, to, unmet) in [
-        (r#""n2", probe = "tcp://127.0.0.1:1""#, alive.as_str(), "silent-n2"),
-        (r#"member = "n2""#, r#"member = "n3""#, "silent-n2"),
+        (r#""n2", probe = "tcp://127.0.0.1:1""#, alive.as_str(), "silent:n2"),
+        (r#"member = "n2""#, r#"member = "n3""#, "silent:n2"),
         (r#""--alone-argument=--single", "#, "", "startable"),
         ("/bin/true", "/no/such/program", "startable"),
     ] {
@@ -115,4 +115,16 @@ async fn a_start_that_skips_the_gate_fails_and_the_copy_can_be_restored() {
     assert_eq!(adapter.rollback(&prepared, &order).await.answer, Answer::Applied);
     let verdict = adapter.verify_rollback(&prepared, &order.proposal, SOON).await;
     assert_eq!((verdict.effect, data().as_str()), (Effect::Effective, "original"));
+}
+
+#[tokio::test]
+async fn a_survivor_is_not_stopped_without_time_for_its_copy() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = load(directory.path(), "n1.pid", "n1.pid").expect("a configuration");
+    let (adapter, prepared) = prepare(&config, &Permits::default()).await;
+    let late = Order { copy: std::time::Duration::ZERO, ..order(SOON) };
+    let execution = adapter.execute(&prepared, &late).await;
+    assert_eq!(execution.answer, Answer::RefusedPrecondition, "{execution:?}");
+    assert!(execution.detail.contains("--param work-ms"), "{execution:?}");
+    assert!(!directory.path().join("n1.pid").exists());
 }

@@ -11,6 +11,7 @@
 pub mod api;
 pub mod checkers;
 pub mod coordinators;
+mod dead_answers;
 pub mod replicas;
 pub mod signers;
 pub mod test_agent;
@@ -209,6 +210,7 @@ pub const ALL: &[Scene] = &[
     scene("start-by-hand", "a dead member is started past its gate and its manager", stops::start_by_hand),
     scene("shut-out", "the data of dead members is marked, and one of them runs all the same", shut_out::play),
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
+    scene("dead-answers", "a dead member answers again after the survivor's start", dead_answers::play),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene("one-stop", "one dead member has a signed stop, and another a cached head", cached_heads::one_stop),
     scene("hosts-off", "a survivor does not wait, and a host boots among lagging coordinators", hosts_off::play),

@@ -9,7 +9,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
 use super::Rehearsal;
 use crate::action::PREFLIGHT_MAX;
-use crate::action::role::Footprint;
+use crate::action::alone::Footprint;
 use crate::adapters::Adapters;
 use crate::member::text::list;
 use crate::systems;

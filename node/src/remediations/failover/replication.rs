@@ -10,7 +10,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Reading, Role};
 
 use super::route::Route;
-use crate::action::role::AloneSteps;
+use crate::action::alone::StartAlone;
 use crate::action::{Execution, MemberReader, Order};
 use crate::member::copies::Copies;
 
@@ -81,7 +81,7 @@ pub(crate) trait Replication: MemberReader {
     }
 
     /// Returns the steps that promote a copy of this agent's member.
-    fn rehearsal(&self) -> Option<&dyn AloneSteps> {
+    fn rehearsal(&self) -> Option<&dyn StartAlone> {
         None
     }
 

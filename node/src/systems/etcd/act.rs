@@ -1,6 +1,6 @@
 //! Parses an etcd action's parameters.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::remediation::Kind;
@@ -18,34 +18,13 @@ pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
     /// `declare-dead`.
-    Declare(Declaration),
+    Declare,
     /// `add-member`: its name, and `param peer-url`.
     Add { name: String, peer_url: String },
     /// `remove-member`: its name, and `param peer-url` for a member that never started.
     Remove { name: String, peer_url: Option<String> },
     /// `transfer-leader`: to whom.
     Lead { name: String },
-}
-
-/// A declaration, as far as etcd is concerned.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Declaration {
-    pub(super) survivor: String,
-    pub(super) dead: BTreeSet<String>,
-    pub(super) fenced: BTreeSet<String>,
-    /// `param height <member> <revision>`: the newest revision its agent has witnessed.
-    pub(super) heights: BTreeMap<String, i64>,
-    /// The least distance by which the revision is raised; `None` if the declaration gives nothing up.
-    pub(super) raise: Option<i64>,
-    /// Whether the survivor starts on a backup.
-    pub(super) restores: bool,
-}
-
-impl Declaration {
-    /// Returns the members that must be silent when the survivor starts as a single node.
-    pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
-        self.dead.iter().chain(&self.fenced)
-    }
 }
 
 impl Act {
@@ -55,7 +34,7 @@ impl Act {
 
     pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
         if action.kind == Kind::DeclareDead {
-            return declared(action).map(Self::Declare);
+            return check_declaration(action).map(|()| Self::Declare);
         }
         if !Self::KINDS.contains(&action.kind) {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
@@ -77,10 +56,9 @@ impl Act {
     }
 }
 
-fn declared(action: &Action) -> Result<Declaration, PrepareRefused> {
+fn check_declaration(action: &Action) -> Result<(), PrepareRefused> {
     let method = action.required("method")?;
-    let restores = method == RESTORE;
-    if restores {
+    if restores(action) {
         crate::remediations::data::required_backup(action)?;
     } else if method != METHOD {
         let why = format!("{method} is not an etcd method; use {METHOD} or {RESTORE}");
@@ -88,24 +66,31 @@ fn declared(action: &Action) -> Result<Declaration, PrepareRefused> {
     } else if action.param("backup").is_some() {
         return Err(action.refuse_param("backup", "it needs the method restore"));
     }
-    let named = |key| action.lines(key).map(|param| param.value.to_string()).collect();
+    heights(action).and(least_raise(action)).map(drop)
+}
+
+/// Returns whether the survivor of a declaration starts on a backup.
+pub(super) fn restores(action: &Action) -> bool {
+    action.param("method") == Some(RESTORE)
+}
+
+/// Reads `param height <member> <revision>`: the newest revision that each member's agent has witnessed.
+pub(super) fn heights(action: &Action) -> Result<BTreeMap<String, i64>, PrepareRefused> {
     let mut heights = BTreeMap::new();
     for param in action.lines("height") {
         let height = param.extra.as_ref().and_then(|word| word.as_str().parse().ok());
         let height = height.ok_or_else(|| action.refuse_param("height", "it is not a revision"))?;
         heights.insert(param.value.to_string(), height);
     }
+    Ok(heights)
+}
+
+/// Returns the least distance by which a declaration raises the revision; `None` if it gives nothing up.
+pub(super) fn least_raise(action: &Action) -> Result<Option<i64>, PrepareRefused> {
     let advice = format!("give a number from 1 to {BUMP_MAX}");
     let bump = action.param(BUMP).map(|_| action.number(BUMP, 1..=BUMP_MAX, &advice));
     // With no loss accepted, the survivor starts only if it holds every revision that a client has seen.
     let may_lose =
-        restores || AcceptedLoss::among(&action.params) != AcceptedLoss::UpTo(Loss::NONE);
-    Ok(Declaration {
-        survivor: action.required("survivor")?.to_owned(),
-        dead: named("dead"),
-        fenced: named("fenced"),
-        heights,
-        raise: bump.transpose()?.or(may_lose.then_some(1)),
-        restores,
-    })
+        restores(action) || AcceptedLoss::among(&action.params) != AcceptedLoss::UpTo(Loss::NONE);
+    Ok(bump.transpose()?.or(may_lose.then_some(1)))
 }

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::Digest;
 use tonic::Code;
 
@@ -14,29 +13,18 @@ use super::EtcdAdapter;
 use super::client::{CallFailed, EtcdError};
 use super::measure::KeyspaceSummary;
 use super::store::Sample;
+use crate::action::alone::Flaw;
 
 /// The least time allowed for one call.
 const ASK: Duration = Duration::from_secs(2);
 
-/// A description of the comparison that passed, or the effect and cause of one that did not.
-pub(super) type Comparison = Result<String, (Effect, String)>;
-
-fn doubt(why: String) -> (Effect, String) {
-    (Effect::Inconclusive, why)
-}
+/// A description of the comparison that passed, or the cause of one that did not.
+type Comparison = Result<String, Flaw>;
 
 impl EtcdAdapter {
-    /// Checks that the member, now at `revision`, holds the keys of the witness.
-    pub(super) async fn holds(
-        &self,
-        was: KeyspaceSummary,
-        revision: i64,
-        within: Duration,
-    ) -> Comparison {
+    /// Checks that the member holds the keys of the witness.
+    pub(super) async fn compare_keys(&self, was: KeyspaceSummary, within: Duration) -> Comparison {
         let (at, each) = (was.revision, (within / 3).max(ASK));
-        if revision < at {
-            return Err((Effect::Harmful, format!("revision {at} before, {revision} now")));
-        }
         let keys = match self.own.keys(at, each).await {
             Ok(keys) => keys,
             Err(failed) if is_compacted(&failed) => {
@@ -44,11 +32,13 @@ impl EtcdAdapter {
                 let sampled = self.compare_samples(was, 0, each).await?;
                 return Ok(format!("{stored}; {sampled}"));
             }
-            Err(failed) => return Err(doubt(format!("revision {at} cannot be read: {failed}"))),
+            Err(failed) => {
+                return Err(Flaw::Unknown(format!("revision {at} cannot be read: {failed}")));
+            }
         };
         if keys != was.keys {
             let lost = format!("{} keys at revision {at} before, {keys} now", was.keys);
-            return Err((Effect::Harmful, lost));
+            return Err(Flaw::Lost(lost));
         }
         if let (Some((hash, compacted)), Ok(now)) = (was.hash, self.own.hash(at, each).await)
             && now.compact_revision == compacted
@@ -60,7 +50,7 @@ impl EtcdAdapter {
             if compacted <= 0 {
                 let why =
                     format!("the keys of revision {at} hash to {}, before to {hash}", now.hash);
-                return Err((Effect::Harmful, why));
+                return Err(Flaw::Lost(why));
             }
         }
         let sampled = self.compare_samples(was, at, each).await?;
@@ -79,7 +69,7 @@ impl EtcdAdapter {
             Some(now) if now.keys != keys || is_hash_exact => {
                 let lost =
                     format!("{keys} keys at revision {at} before, and {} others now", now.keys);
-                Err((Effect::Harmful, lost))
+                Err(Flaw::Lost(lost))
             }
             Some(_) | None => Ok(format!("revision {at} is compacted")),
         }
@@ -92,10 +82,11 @@ impl EtcdAdapter {
         at: i64,
         deadline: Duration,
     ) -> Comparison {
-        let scan = self.store.scan_of(was, self.copies.newest()).await.map_err(doubt)?;
+        let scan = self.store.scan_of(was, self.copies.newest()).await.map_err(Flaw::Unknown)?;
         let keys: Vec<&[u8]> = scan.samples.iter().map(|sample| sample.key.as_slice()).collect();
         let found = self.own.get(&keys, at, deadline).await;
-        let found = found.map_err(|failed| doubt(format!("keys cannot be read: {failed}")))?;
+        let found =
+            found.map_err(|failed| Flaw::Unknown(format!("keys cannot be read: {failed}")))?;
         let (mut same, mut rewritten, mut expired, mut deleted) = (0, 0, 0, 0);
         for (Sample { modified, value, is_leased, .. }, now) in scan.samples.iter().zip(found) {
             match now {
@@ -107,7 +98,7 @@ impl EtcdAdapter {
                 None if at == 0 => deleted += 1,
                 Some(_) | None => {
                     let lost = format!("the key written at revision {modified} is lost or altered");
-                    return Err((Effect::Harmful, lost));
+                    return Err(Flaw::Lost(lost));
                 }
             }
         }
@@ -116,7 +107,7 @@ impl EtcdAdapter {
              {deleted} deleted",
             keys.len()
         );
-        if deleted > 0 && same + rewritten == 0 { Err(doubt(fact)) } else { Ok(fact) }
+        if deleted > 0 && same + rewritten == 0 { Err(Flaw::Unknown(fact)) } else { Ok(fact) }
     }
 }
 

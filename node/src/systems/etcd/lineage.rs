@@ -1,21 +1,12 @@
 //! etcd's part in the [lineage](crate::remediations::declare::lineage): a start alone keeps the cluster id,
 //! and a backup shares only some revisions with the members.
 
-use std::time::Duration;
-
-use quorate_attest::reading::declared::skip;
 use quorate_attest::reading::weigh::BACKUP_HISTORY;
 use quorate_attest::reading::{Fork, Reading, Role};
 
-use super::EtcdAdapter;
-use super::raise::Raise;
-use super::reading::history;
-use crate::action::Order;
 use crate::reading::ended;
 use crate::remediations::data::Backup;
-use crate::remediations::declare::lineage::{Lineage, forked};
-
-const ASK: Duration = Duration::from_secs(3);
+use crate::remediations::declare::lineage::Lineage;
 
 impl Lineage {
     /// Returns the data of `backup`, as it compares with the members' data today.
@@ -63,24 +54,6 @@ fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -
     }
     data.history = format!("{BACKUP_HISTORY}{taken}-{}", data.position.unwrap_or(0)).parse().ok();
     data
-}
-
-impl EtcdAdapter {
-    /// Records that `order` has started the member alone on the data `from`.
-    pub(super) async fn note_fork(&self, from: Reading, raise: Option<Raise>, order: &Order) {
-        let now = match self.own.status(ASK).await {
-            Ok(status) => status.header.and_then(|header| history(header.cluster_id)),
-            // It may yet answer and take writes.
-            Err(_) => from.history.clone(),
-        };
-        if from.history.is_some() && from.position.is_some() {
-            // A restore gives the cluster a new id.
-            let mut data = forked(from, now, order.token.number.get());
-            let skipped = |raise: Raise| skip(raise.from.unsigned_abs(), raise.by.unsigned_abs());
-            data.forks.extend(raise.and_then(skipped));
-            self.lineage.adopt(data);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@
 //! * [`config`]: the table. [`act`]: the action's parameters.
 //! * [`client`], [`measure`]: calls and their measurements. [`store`]: the same from
 //!   disk. [`names`]: the member list there.
-//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
-//!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
+//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its
+//!   primitives, the work after its start, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
 //!   other members join the survivor. [`raise`]: keeps it from using a revision again.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
 //! * [`reading`], [`lineage`]: the member's readings, and the forks of its history. [`fault`]: wrong disks.
@@ -39,7 +39,6 @@ mod peer_url;
 pub(super) mod profile;
 mod raise;
 mod reading;
-mod rehearse;
 mod repair;
 mod restart;
 mod restore;
@@ -61,12 +60,12 @@ use async_trait::async_trait;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 
 use self::act::Act;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
+use self::declare::ASK;
 use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::role::{ClusterView, Roles};
@@ -81,7 +80,7 @@ use crate::member::copies::Copies;
 use crate::member::service::Service;
 use crate::remediations::data::{Progress, Repository};
 use crate::remediations::declare::lineage::Lineage;
-use crate::remediations::declare::survivor::{put_back, verify_put_back};
+use crate::remediations::declare::system::{Liveness, Occasion};
 use crate::transport::Access;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -212,32 +211,28 @@ impl EtcdAdapter {
         self.peers.borrow().clone()
     }
 
-    /// Asks these members at once for a sign of life. An error or an accepted connection is one.
+    /// Asks a member for a sign of life. An error or an accepted connection is one.
+    async fn liveness_of(&self, name: &str, deadline: Duration) -> Liveness {
+        let Some(client) = self.client(name) else { return Liveness::Unknown };
+        match client.has_leader(deadline).await {
+            Ok(true) => Liveness::WithLeader,
+            Err(CallFailed::Silent { contact: Contact::None, .. }) => Liveness::No,
+            Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Liveness::Unknown,
+            Ok(false) | Err(_) => Liveness::Alone,
+        }
+    }
+
+    /// Asks these members at once.
     async fn answering<'a>(
         &self,
         names: impl IntoIterator<Item = &'a String>,
         deadline: Duration,
     ) -> BTreeMap<String, Liveness> {
-        let mut found = BTreeMap::new();
-        let mut asked = JoinSet::new();
+        let mut asked = Vec::new();
         for name in names {
-            found.insert(name.clone(), Liveness::Unknown);
-            if let Some(client) = self.client(name) {
-                let name = name.clone();
-                asked.spawn(async move { (name, client.has_leader(deadline).await) });
-            }
+            asked.push(async move { (name.clone(), self.liveness_of(name, deadline).await) });
         }
-        while let Some(answered) = asked.join_next().await {
-            let Ok((name, has_leader)) = answered else { continue };
-            let answering = match has_leader {
-                Ok(true) => Liveness::WithLeader,
-                Err(CallFailed::Silent { contact: Contact::None, .. }) => Liveness::No,
-                Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Liveness::Unknown,
-                Ok(false) | Err(_) => Liveness::Alone,
-            };
-            found.insert(name, answering);
-        }
-        found
+        join_all(asked).await.into_iter().collect()
     }
 
     /// Measures this member's revision, leader and members, but not its keys.
@@ -267,31 +262,6 @@ impl EtcdAdapter {
         let measured = self.membership(deadline).await?;
         let held = KeyspaceSummary::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
         Ok(MemberState { held, ..measured })
-    }
-}
-
-/// Whether a member answers.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Liveness {
-    /// It does, and knows a leader.
-    WithLeader,
-    /// It accepts connections, and is not known to have a leader.
-    Alone,
-    /// It accepts no connection.
-    No,
-    /// It cannot be asked from here.
-    Unknown,
-}
-
-impl Liveness {
-    /// Returns a predicate for a message about the member.
-    const fn text(self) -> &'static str {
-        match self {
-            Self::WithLeader => "answers and knows a leader",
-            Self::Alone => "accepts connections",
-            Self::No => "does not answer",
-            Self::Unknown => "cannot be asked",
-        }
     }
 }
 
@@ -326,15 +296,11 @@ impl Adapter for EtcdAdapter {
         // Whatever is asked first and whatever next, all of it stays within the deadline.
         let each = deadline / 3;
         let (witness, preconditions) = match Act::of(action)? {
-            // The fenced may answer until their own agents have stopped them.
-            Act::Declare(declared) => {
-                let dead = declared.dead.iter().collect();
-                let examined = if declared.restores {
-                    Box::pin(self.examine_restore((&declared, action), dead, each, false)).await?
-                } else {
-                    self.examine(&declared, dead, each).await?
-                };
-                (examined.witness, examined.preflight.preconditions)
+            Act::Declare => {
+                let survivor = self.survivor(action, each);
+                let (witness, found) =
+                    survivor.examine(action, Occasion::Prepare, deadline).await?;
+                (witness, found.preconditions)
             }
             Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
             Act::Remove { name, peer_url } => {
@@ -351,23 +317,13 @@ impl Adapter for EtcdAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let Act::Declare(declared) = Act::of(action)? else {
-            let prepared = self.prepare(action, plan, deadline).await?;
-            let position = ClusterView::position(self, deadline).await;
-            return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
-        };
-        let dead = declared.dead.iter().collect();
-        Ok(if declared.restores {
-            let examined = self.examine_restore((&declared, action), dead, deadline / 3, true);
-            Box::pin(examined).await?.preflight
-        } else {
-            let mut preflight = self.examine(&declared, dead, deadline / 3).await?.preflight;
-            if declared.survivor == self.member {
-                Box::pin(self.add_kept(&mut preflight, deadline)).await;
-                Box::pin(self.rehearse_scan(&mut preflight, deadline / 3)).await;
-            }
-            preflight
-        })
+        if Act::of(action)? == Act::Declare {
+            let survivor = self.survivor(action, deadline / 3);
+            return Ok(survivor.examine(action, Occasion::Preflight, deadline).await?.1);
+        }
+        let prepared = self.prepare(action, plan, deadline).await?;
+        let position = ClusterView::position(self, deadline).await;
+        Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -378,10 +334,11 @@ impl Adapter for EtcdAdapter {
             }
         };
         match act {
-            Act::Declare(declared) if declared.restores => {
-                Box::pin(self.restore(&declared, prepared, order)).await
+            Act::Declare => {
+                let done = self.survivor(&prepared.action, ASK).execute(prepared, order).await;
+                self.progress.clear();
+                done
             }
-            Act::Declare(declared) => self.declare(&declared, prepared, order).await,
             Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
             Act::Remove { name, .. } => self.remove(&name, prepared, order).await,
             Act::Lead { name } => self.lead(&name, order).await,
@@ -394,7 +351,7 @@ impl Adapter for EtcdAdapter {
             Err(refused) => return MeasuredEffect::unmeasured(refused),
         };
         match act {
-            Act::Declare(declared) => self.verify_declaration(&declared, prepared, deadline).await,
+            Act::Declare => self.survivor(&prepared.action, ASK).verify(prepared, deadline).await,
             Act::Add { name, peer_url } => {
                 self.verify_added(prepared, &name, &peer_url, deadline).await
             }
@@ -404,9 +361,7 @@ impl Adapter for EtcdAdapter {
     }
 
     async fn clean_up(&self, prepared: &Prepared) {
-        if matches!(Act::of(&prepared.action), Ok(Act::Declare(declared)) if declared.restores) {
-            self.resume_restore(prepared);
-        }
+        self.survivor(&prepared.action, ASK).clean_up(prepared).await;
         if let (None, Ok(Act::Add { peer_url, .. })) =
             (prepared.why_not(), Act::of(&prepared.action))
             && let Err(failure) = self.remove_learner(&peer_url).await
@@ -424,9 +379,7 @@ impl Adapter for EtcdAdapter {
     }
 
     async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
-        // A restore downloads a backup, whose size says nothing about its time.
-        let is_copied = matches!(Act::of(action), Ok(Act::Declare(it)) if !it.restores);
-        if is_copied { self.copies_with_log().await.bytes().await } else { None }
+        self.survivor(action, ASK).bytes_to_copy().await
     }
 
     fn copies(&self, kind: Kind) -> bool {
@@ -435,10 +388,9 @@ impl Adapter for EtcdAdapter {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Act::of(&prepared.action) {
-            Ok(Act::Declare(declared)) if declared.restores => {
-                self.roll_back_restore(prepared).await
+            Ok(Act::Declare) => {
+                self.survivor(&prepared.action, ASK).roll_back(prepared, order).await
             }
-            Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
             Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
                 Execution::refused("this action has no rollback; propose a new decision")
             }
@@ -453,11 +405,8 @@ impl Adapter for EtcdAdapter {
         deadline: Duration,
     ) -> MeasuredEffect {
         match Act::of(&prepared.action) {
-            Ok(Act::Declare(declared)) if declared.restores => {
-                self.verify_restore_undone(prepared).await
-            }
-            Ok(Act::Declare(_)) => {
-                verify_put_back(self.service.as_ref(), &self.copies, proposal).await
+            Ok(Act::Declare) => {
+                self.survivor(&prepared.action, ASK).verify_roll_back(prepared, proposal).await
             }
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }

@@ -66,8 +66,8 @@ pub(super) fn cure(member: &Member) -> String {
 impl EtcdAdapter {
     /// Records the peer URLs of the start settings for the survivor, if it runs there and not at the
     /// recorded ones. Returns what was done.
-    pub(super) async fn correct_peer_urls(&self, alone: &mut MemberState) -> Option<String> {
-        let own = alone.members.iter_mut().find(|member| member.id == alone.id)?;
+    pub(super) async fn correct_peer_urls(&self, alone: &MemberState) -> Option<String> {
+        let own = alone.members.iter().find(|member| member.id == alone.id)?;
         let advertised = urls(&self.settings().await?.get(ADVERTISED)?);
         // The setting may be the outdated one, after an `etcdctl member update`.
         if advertised == own.peer_urls || accept(&own.peer_urls).await || !accept(&advertised).await
@@ -76,10 +76,7 @@ impl EtcdAdapter {
         }
         let (old, new) = (own.peer_urls.join(","), advertised.join(","));
         Some(match self.own.update(own.id, &advertised, ASK).await {
-            Ok(()) => {
-                own.peer_urls = advertised;
-                format!("its peer URL was changed from {old} to {new}")
-            }
+            Ok(()) => format!("its peer URL was changed from {old} to {new}"),
             Err(failed) => format!("its peer URL {old} was not changed ({failed}); {}", cure(own)),
         })
     }

@@ -17,6 +17,7 @@
 
 use std::fs::{self, Permissions};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Child;
@@ -69,6 +70,16 @@ impl Raise {
         let known = known.max(from);
         let target = if known < clock { clock } else { known.saturating_add(MARGIN) };
         Self { from, by: (target - from).max(least) }
+    }
+
+    /// Returns the revisions that it leaves out.
+    pub(super) fn skipped(self) -> Range<u64> {
+        self.from.unsigned_abs()..self.from.unsigned_abs() + self.by.unsigned_abs()
+    }
+
+    /// Returns the raise that leaves out these revisions.
+    pub(super) fn over(skipped: &Range<u64>) -> Self {
+        Self { from: skipped.start.cast_signed(), by: (skipped.end - skipped.start).cast_signed() }
     }
 
     /// Asks the gate to raise the revision at the next start alone on the directory `data`.

@@ -1,4 +1,4 @@
-//! The checks before a declaration: the survivor's witness, and everything that must hold so that its
+//! etcd's own checks before a declaration: the survivor's witness, and everything that must hold so that its
 //! start alone can be finished and verified. None of them stops or changes the member.
 
 use std::sync::Arc;
@@ -6,18 +6,20 @@ use std::time::Duration;
 
 use quorate_proto::foreign::etcd::{AlarmType, Member};
 
-use super::act::Declaration;
+use super::EtcdAdapter;
+use super::act::{heights, least_raise};
 use super::client::{CallFailed, Contact};
 use super::measure::MemberState;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{Scan, Summary};
-use super::{EtcdAdapter, Liveness};
-use crate::action::{ConditionResult, Measure, Precondition, Preflight, PrepareRefused, Witness};
+use crate::action::{
+    ConditionResult, Declared, Measure, Precondition, Preflight, PrepareRefused, Witness,
+};
 use crate::host::launch::Launch;
 use crate::member::forensic;
 use crate::member::service::{MANAGERS, Service};
 use crate::member::text::list;
-use crate::remediations::declare::survivor::copy_time;
+use crate::remediations::declare::system::Request;
 use crate::transport::Credentials;
 
 /// etcd's default `--quota-backend-bytes`.
@@ -31,12 +33,6 @@ const KEYS_PER_SECOND: u64 = 70_000;
 /// The assumed time to stop, start and verify a small store.
 const START: Duration = Duration::from_secs(8);
 
-/// The witness of a declaration, with its preflight.
-pub(super) struct Examination {
-    pub(super) witness: Witness,
-    pub(super) preflight: Preflight,
-}
-
 /// The survivor's answers and its store.
 pub(super) struct OwnState {
     has_leader: Result<bool, CallFailed>,
@@ -45,59 +41,59 @@ pub(super) struct OwnState {
 }
 
 impl EtcdAdapter {
-    /// Takes the witness and checks every precondition. The members in `silent` must not answer.
-    pub(super) async fn examine(
+    /// Takes the witness and checks the preconditions of a start on the member's own data.
+    pub(super) async fn examine_own_data(
         &self,
-        declared: &Declaration,
-        silent: Vec<&String>,
-        each: Duration,
-    ) -> Result<Examination, PrepareRefused> {
-        let limit = self.lineage.agent.time_to_answer(&silent, each);
-        let (conditions, own) = tokio::join!(self.silent(silent, limit), Box::pin(self.own(each)));
-        let mut preflight = Preflight::new(conditions);
-        if declared.survivor != self.member {
-            let Ok(served) = &own.served else {
-                let witness = Witness::default().with("member", Measure::Unreachable);
-                return Ok(Examination { witness, preflight });
-            };
-            preflight
-                .preconditions
-                .extend([no_leader(&own), self.longest(declared, served.revision)]);
-            return Ok(Examination { witness: served.witness(), preflight });
+        request: &Request<'_>,
+    ) -> Result<(Witness, Preflight), PrepareRefused> {
+        let &Request { action, declared, survives, ask: each, .. } = request;
+        let height = heights(action)?.get(&declared.survivor).copied();
+        let own = Box::pin(self.own(each)).await;
+        let conditions = |revision| vec![no_leader(&own), longest(height, revision, survives)];
+        if !survives {
+            return Ok(match &own.served {
+                Ok(served) => (served.witness(), Preflight::new(conditions(served.revision))),
+                Err(_) => {
+                    (Witness::default().with("member", Measure::Unreachable), Preflight::default())
+                }
+            });
         }
         let witnessed = self.witness_survivor(&own, each).await;
         let (measured, scan) = witnessed.map_err(PrepareRefused::no_witness)?;
+        let mut preflight = Preflight::new(conditions(measured.revision));
         preflight.position = u64::try_from(measured.revision).ok();
-        preflight
-            .preconditions
-            .extend([no_leader(&own), self.longest(declared, measured.revision)]);
         let Some(service) = &self.service else {
             let why = format!(
                 "this agent cannot start etcd; configure {MANAGERS}, and restart the agent"
             );
             preflight.preconditions.push(Precondition::of("startable", Err(why)));
-            return Ok(Examination { witness: measured.witness(), preflight });
+            return Ok((measured.witness(), preflight));
         };
         let launch = service.launch().await.unwrap_or_default();
         let startable = self.startable(service, &own).await;
         let verifiable = self.verifiable(&own, each, &mut preflight.warnings).await;
         let usable = self.usable(&own, &measured).await;
-        let room = Box::pin(self.room(&mut preflight, &measured)).await;
-        let headroom = self.headroom(&own, scan.as_deref(), &launch, &mut preflight);
+        let keys = measured.held.map_or(0, |held| held.keys.unsigned_abs());
+        preflight.estimate = Some(START + Duration::from_secs(keys / KEYS_PER_SECOND));
+        let headroom = self.headroom(
+            &own,
+            scan.as_deref(),
+            &launch,
+            (request.copy_bytes, &mut preflight.warnings),
+        );
         preflight.preconditions.extend([
             Precondition::of("roster", rosters(declared, &own, &measured)),
             Precondition::of("startable", startable),
             Precondition::of("verifiable", verifiable),
             Precondition::of("store", usable),
-            Precondition::of("copy-space", room),
             Precondition::of("data-space", headroom),
         ]);
         preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
-        if declared.raise.is_some() && self.checks_command {
+        if least_raise(action)?.is_some() && self.checks_command {
             let can = self.can_raise(&launch).await;
             preflight.preconditions.push(Precondition::of("bump-revision", can));
         }
-        Ok(Examination { witness: measured.witness(), preflight })
+        Ok((measured.witness(), preflight))
     }
 
     pub(super) async fn own(&self, each: Duration) -> OwnState {
@@ -169,45 +165,6 @@ impl EtcdAdapter {
         let result =
             keys.map(|keys| format!("{keys} keys")).map_err(|why| format!("{why}; {next}"));
         preflight.preconditions.push(Precondition::of("keys", result));
-    }
-
-    /// Checks that none of these members accepts a connection.
-    pub(super) async fn silent(&self, names: Vec<&String>, each: Duration) -> Vec<Precondition> {
-        let condition = |(name, answering): (String, Liveness)| {
-            let next = "stop it, or wait until the cluster has recovered by itself";
-            let (held, fact) = match answering {
-                Liveness::No => (ConditionResult::Yes, "no answer".to_owned()),
-                Liveness::WithLeader => {
-                    (ConditionResult::No, format!("it answers and knows a leader; {next}"))
-                }
-                Liveness::Alone => (ConditionResult::No, format!("it accepts connections; {next}")),
-                Liveness::Unknown => {
-                    let why = "it cannot be asked; check [adapter.etcd] peers and tls";
-                    (ConditionResult::Unknown, why.to_owned())
-                }
-            };
-            Precondition { name: format!("silent:{name}"), held, fact }
-        };
-        self.answering(names, each).await.into_iter().map(condition).collect()
-    }
-
-    /// Compares this member's revision with the one that the proposal gives for the survivor.
-    fn longest(&self, declared: &Declaration, have: i64) -> Precondition {
-        let height = declared.heights.get(&declared.survivor).copied();
-        let (holds, fact) = match (height, declared.survivor == self.member) {
-            (Some(height), true) => {
-                (have >= height, format!("revision {have}, {height} was witnessed"))
-            }
-            (Some(height), false) => {
-                (height >= have, format!("revision {have} here, {height} at the survivor"))
-            }
-            (None, true) => (true, format!("revision {have}")),
-            (None, false) => {
-                let fact = "the proposal has no `param height` for the survivor".to_owned();
-                return Precondition::new("longest", ConditionResult::Unknown, fact);
-            }
-        };
-        Precondition::check("longest", holds, fact)
     }
 
     /// Checks that this agent can stop the member, and that its gate can start it alone.
@@ -370,32 +327,13 @@ impl EtcdAdapter {
         }
     }
 
-    /// Checks that a forensic copy can be made, and estimates the duration of the action.
-    async fn room(
-        &self,
-        preflight: &mut Preflight,
-        measured: &MemberState,
-    ) -> Result<String, String> {
-        let next = "free space there or change [adapter.etcd] forensic_dir";
-        let (needed, free) = self.copies_with_log().await.space().map_err(|failure| {
-            format!("{failure}; the agent's user must read data_dir and write forensic_dir")
-        })?;
-        let keys = measured.held.map_or(0, |held| held.keys.unsigned_abs());
-        let load = Duration::from_secs(keys / KEYS_PER_SECOND);
-        preflight.estimate = Some(START + copy_time(needed) + load);
-        (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
-        let into = self.copies.forensic_dir.display();
-        let fact = format!("the forensic copy needs {needed} bytes, {into} has {free} free");
-        if free >= needed { Ok(fact) } else { Err(format!("{fact}; {next}")) }
-    }
-
     /// Checks that the member will take writes: its keys fit into its quota, and its volume has room.
     fn headroom(
         &self,
         own: &OwnState,
         scan: Option<&Scan>,
         launch: &Launch,
-        preflight: &mut Preflight,
+        (copy_bytes, warnings): (u64, &mut Vec<String>),
     ) -> Result<String, String> {
         let (quota, live) = (quota(launch), scan.map_or(0, |scan| scan.live_bytes));
         let size = own.stored.as_ref().map_or(0, |stored| stored.size);
@@ -412,12 +350,12 @@ impl EtcdAdapter {
             let consequence = "the store has reached its quota: if it refuses writes it is \
                 defragmented, its NOSPACE alarm cleared and, if needed, its history compacted; the \
                 forensic copy keeps the history";
-            preflight.warnings.push(consequence.to_owned());
+            warnings.push(consequence.to_owned());
         }
         let data_dir = &self.copies.data_dir;
         let free = forensic::free_bytes(data_dir).map_err(|failure| failure.to_string())?;
         if forensic::share_a_volume(data_dir, &self.copies.forensic_dir) {
-            needed += preflight.needed_bytes.unwrap_or(0).saturating_sub(forensic::SPARE_BYTES);
+            needed += copy_bytes.saturating_sub(forensic::SPARE_BYTES);
         }
         let fact = format!("{} needs {needed} free bytes and has {free}", data_dir.display());
         if free >= needed {
@@ -426,6 +364,24 @@ impl EtcdAdapter {
             Err(format!("{fact}; free space or grow the volume"))
         }
     }
+}
+
+/// Compares the revision that this member has with the `height` that the proposal gives for the survivor.
+fn longest(height: Option<i64>, have: i64, survives: bool) -> Precondition {
+    let (holds, fact) = match (height, survives) {
+        (Some(height), true) => {
+            (have >= height, format!("revision {have}, {height} was witnessed"))
+        }
+        (Some(height), false) => {
+            (height >= have, format!("revision {have} here, {height} at the survivor"))
+        }
+        (None, true) => (true, format!("revision {have}")),
+        (None, false) => {
+            let fact = "the proposal has no `param height` for the survivor".to_owned();
+            return Precondition::new("longest", ConditionResult::Unknown, fact);
+        }
+    };
+    Precondition::check("longest", holds, fact)
 }
 
 /// Returns the member's `quota-backend-bytes`. A negative value turns the quota off.
@@ -439,11 +395,7 @@ pub(super) fn quota(launch: &Launch) -> u64 {
 
 /// Checks the member list of the witness. A member with a leader is only rehearsing, and may be stopped
 /// by the time of a declaration, so the list on its disk must pass as well.
-fn rosters(
-    declared: &Declaration,
-    own: &OwnState,
-    measured: &MemberState,
-) -> Result<String, String> {
+fn rosters(declared: &Declared, own: &OwnState, measured: &MemberState) -> Result<String, String> {
     let fact = roster(declared, &measured.members)?;
     match &own.stored {
         Ok(stored) if measured.leader != 0 => roster(declared, &stored.members).and(Ok(fact)),
@@ -453,7 +405,7 @@ fn rosters(
 
 /// Checks that the voters which the declaration omits cannot form a quorum. No operator attests that they are stopped,
 /// and no gate keeps them from starting.
-pub(super) fn roster(declared: &Declaration, members: &[Member]) -> Result<String, String> {
+pub(super) fn roster(declared: &Declared, members: &[Member]) -> Result<String, String> {
     let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
     let voters = || members.iter().filter(|member| !member.is_learner);
     let names: Vec<&String> = voters().map(|voter| &voter.name).collect();

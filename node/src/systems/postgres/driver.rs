@@ -13,7 +13,7 @@ use quorate_proto::pb::v1::HostCheck;
 use super::server::{Server, State};
 use super::session::Session;
 use super::{ASK, Postgres, disk, forecast};
-use crate::action::role::AloneSteps;
+use crate::action::alone::StartAlone;
 use crate::action::{DiskError, Execution, MemberReader, Order};
 use crate::host::join::join_all;
 use crate::host::patience;
@@ -107,7 +107,7 @@ impl Replication for Postgres {
         true
     }
 
-    fn rehearsal(&self) -> Option<&dyn AloneSteps> {
+    fn rehearsal(&self) -> Option<&dyn StartAlone> {
         Some(self)
     }
 

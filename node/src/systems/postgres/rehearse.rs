@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
-use quorate_attest::reading::Role;
+use quorate_attest::reading::{Reading, Role};
 use tokio_util::sync::CancellationToken;
 
 use super::driver::WRITE;
 use super::rejoin::write_standby;
 use super::{ASK, Postgres, disk};
-use crate::action::role::{AloneSteps, Footprint};
+use crate::action::alone::{Attempt, Footprint, Seen, StartAlone};
 use crate::action::{MemberReader as _, Order};
 use crate::host::durable::ignore_missing;
 use crate::member::wait::Wait;
@@ -24,30 +24,34 @@ const POLL: Duration = Duration::from_millis(250);
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl AloneSteps for Postgres {
+impl StartAlone for Postgres {
     async fn footprint(&self) -> Result<Footprint, String> {
         let copies = self.forensic_dir.clone();
         Ok(Footprint { data: self.directories(ASK).await, other: Vec::new(), copies })
     }
 
-    async fn before_start(&self) -> Result<Option<u64>, String> {
+    async fn read_copy(&self) -> Result<Reading, String> {
         disk::require_data(&self.data_dir).await?;
-        let reading = disk::read(&self.data_dir).await?;
-        if let Some(problem) = reading.problem {
-            return Err(problem);
-        }
-        let is_primary = reading.role == Some(Role::Writer);
+        let mut reading = disk::read(&self.data_dir).await?;
+        reading.problem.take().map_or(Ok(reading), Err)
+    }
+
+    async fn before(&self, attempt: &mut Attempt) -> Result<(), String> {
+        let is_primary = attempt.kept.role == Some(Role::Writer);
         disk::at(&self.data_dir, move |data_dir| {
             // The real server's process id may be in use in the sandbox.
             ignore_missing(fs::remove_file(data_dir.join("postmaster.pid")))?;
             if is_primary { write_standby(data_dir, "", None) } else { Ok(()) }
         })
-        .await?;
-        Ok(reading.position)
+        .await
     }
 
-    async fn after_start(&self, kept: Option<u64>, within: Duration) -> Result<u64, String> {
-        let (own, kept) = (&self.own, kept.unwrap_or(0));
+    async fn is_up(&self) -> Result<(), String> {
+        self.status(&self.own, ASK).await.map(drop)
+    }
+
+    async fn after(&self, _attempt: &mut Attempt, within: Duration) -> Result<(), String> {
+        let own = &self.own;
         let order = &Order {
             proposal: ProposalId::of_text("rehearsal"),
             token: FencingToken { incarnation: Incarnation::MIN, number: DecisionNumber::MIN },
@@ -55,8 +59,7 @@ impl AloneSteps for Postgres {
             copy: Duration::ZERO,
             stop: CancellationToken::new(),
         };
-        let standby = Wait::at_most(within, POLL).retry(|| self.status(own, ASK)).await?;
-        if let Some(obstacle) = standby.obstacle {
+        if let Some(obstacle) = self.status(own, ASK).await?.obstacle {
             return Err(obstacle);
         }
         let other = self.client.members().into_iter().find(|member| member != own);
@@ -71,11 +74,12 @@ impl AloneSteps for Postgres {
         self.client
             .change(own, &format!("SET synchronous_commit = local;\n{WRITE}"), order)
             .await?;
-        let position = self.status(own, ASK).await?.reading.position.unwrap_or(0);
-        if position < kept {
-            return Err(format!("the new primary is at {position}, but its disk held {kept}"));
-        }
-        Ok(position)
+        Ok(())
+    }
+
+    async fn observe(&self, _attempt: &Attempt, _within: Duration) -> Seen {
+        let status = self.status(&self.own, ASK).await;
+        status.map_or_else(Seen::silent, |it| Seen { data: Some(it.reading), ..Seen::default() })
     }
 }
 

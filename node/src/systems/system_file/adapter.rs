@@ -42,6 +42,7 @@ use crate::observe::own_ids::OwnIds;
 use crate::probe::Probe;
 use crate::profile::HostPort;
 use crate::remediations::declare::lineage::Lineage;
+use crate::remediations::declare::system::Occasion;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
@@ -84,8 +85,6 @@ pub(super) struct FileAdapter {
     /// The cause that the last reading of the running member printed, even if it failed.
     pub(super) printed_cause: watch::Sender<Option<Trouble>>,
     pub(super) marker: MarkerGuard,
-    /// Whether the last declaration that this process executed ended before the gate permitted it.
-    pub(super) was_refused: watch::Sender<bool>,
     /// The time limit of one step.
     pub(super) step: Duration,
 }
@@ -128,7 +127,6 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         disk: Disk::default(),
         client: KeptClient::default(),
         marker: MarkerGuard::default(),
-        was_refused: watch::Sender::new(false),
         step: site.execute,
         here,
     }))
@@ -235,12 +233,13 @@ impl Adapter for FileAdapter {
         &self,
         action: &Action,
         plan: &Plan,
-        _deadline: Duration,
+        deadline: Duration,
     ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        if self.survives(action) && self.agent.is_executing() {
+        if action.leaves(self.here.member.as_str()) && self.agent.is_executing() {
             self.open_disk().await;
         }
-        let (witness, preflight) = Box::pin(self.examine(action)).await?;
+        let (witness, preflight) =
+            self.survivor().examine(action, Occasion::Prepare, deadline).await?;
         let (action, plan) = (action.clone(), plan.clone());
         let preconditions = preflight.preconditions.clone();
         Ok((Prepared { action, plan, witness, preconditions }, Some(preflight)))
@@ -250,28 +249,23 @@ impl Adapter for FileAdapter {
         &self,
         action: &Action,
         _plan: &Plan,
-        _deadline: Duration,
+        deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let (_, mut preflight) = Box::pin(self.examine(action)).await?;
-        if self.survives(action) {
-            preflight.warnings.extend(Box::pin(self.weaknesses()).await);
-        }
-        Ok(preflight)
+        Ok(self.survivor().examine(action, Occasion::Preflight, deadline).await?.1)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        Box::pin(self.declare(prepared, order)).await
+        let _disk = self.disk.take(PATIENCE).await;
+        self.survivor().execute(prepared, order).await
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        Box::pin(self.verify_declaration(prepared, deadline)).await
+        self.survivor().verify(prepared, deadline).await
     }
 
-    async fn clean_up(&self, _prepared: &Prepared) {
+    async fn clean_up(&self, prepared: &Prepared) {
         let _disk = self.disk.take(PATIENCE).await;
-        if let Err(why) = Box::pin(self.take_back(Duration::MAX)).await {
-            tracing::error!(why, "cannot restore the data after an interrupted start alone");
-        }
+        self.survivor().clean_up(prepared).await;
     }
 
     fn starts_alone(&self) -> bool {
@@ -283,7 +277,7 @@ impl Adapter for FileAdapter {
     }
 
     async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
-        self.all_copies().await.ok()?.bytes().await
+        self.survivor().bytes_to_copy().await
     }
 
     /// Beyond the start itself, a reading of the disk and `before` each get the time of a step.
@@ -291,17 +285,18 @@ impl Adapter for FileAdapter {
         self.here.file.start_timeout + self.step * 2
     }
 
-    async fn rollback(&self, _prepared: &Prepared, order: &Order) -> Execution {
-        Box::pin(self.roll_back(order)).await
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let _disk = self.disk.take(PATIENCE).await;
+        self.survivor().roll_back(prepared, order).await
     }
 
     async fn verify_rollback(
         &self,
-        _: &Prepared,
+        prepared: &Prepared,
         proposal: &ProposalId,
         _: Duration,
     ) -> MeasuredEffect {
-        Box::pin(self.verify_roll_back(proposal)).await
+        self.survivor().verify_roll_back(prepared, proposal).await
     }
 }
 

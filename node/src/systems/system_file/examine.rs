@@ -1,10 +1,9 @@
-//! The witness and the preconditions of a declaration. Each one that fails names the next step.
+//! The witness and a system file's own preconditions of a declaration. Each one that fails names the next step.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_attest::reading::Reading;
-use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind};
 
 use super::METHOD;
@@ -17,7 +16,8 @@ use crate::action::{Action, DiskError, Measure, Precondition, Preflight, Prepare
 use crate::host::program::Program;
 use crate::member::service::Manager;
 use crate::member::text::list;
-use crate::remediations::declare::survivor::{ENDED, PROBE, can_stop, copy_time, silent_within};
+use crate::remediations::declare::checks::{Space, can_stop};
+use crate::remediations::declare::system::{Occasion, Request};
 
 /// The name in the witness of the place from which the position is known.
 pub(super) const SOURCE: &str = "source";
@@ -26,19 +26,12 @@ pub(super) const MEMORY: &str = "memory";
 /// The usual duration of a start and its verification.
 pub(super) const USUAL: Duration = Duration::from_secs(20);
 
-pub(super) fn start_of(action: &Action) -> Option<StartKind> {
-    action.param(START_PARAM)?.parse().ok()
-}
-
 impl FileAdapter {
-    pub(super) fn survives(&self, action: &Action) -> bool {
-        action.param("survivor") == Some(self.here.member.as_str())
-    }
-
-    fn check_request(&self, action: &Action) -> Result<(), PrepareRefused> {
-        if action.kind != Kind::DeclareDead {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
+    fn check_request(
+        &self,
+        action: &Action,
+        start: Option<StartKind>,
+    ) -> Result<(), PrepareRefused> {
         if action.param("method").is_some_and(|method| method != METHOD) {
             return Err(action.refuse_param("method", format!("the only method is {METHOD}")));
         }
@@ -46,37 +39,42 @@ impl FileAdapter {
             let why = "propose restore-backup for the survivor first, and then declare without it";
             return Err(action.refuse_param("backup", why));
         }
-        if action.param(START_PARAM).is_some() && !start_of(action).is_some_and(|it| self.needs(it))
-        {
+        if action.param(START_PARAM).is_some() && !start.is_some_and(|it| self.needs(it)) {
             let why = "the system file has no such start; add [first] or [alone] cold_start";
             return Err(action.refuse_param(START_PARAM, why));
         }
         Ok(())
     }
 
-    pub(super) async fn examine(
+    pub(super) async fn examine_member(
         &self,
-        action: &Action,
+        request: &Request<'_>,
     ) -> Result<(Witness, Preflight), PrepareRefused> {
-        self.check_request(action)?;
+        let (member, start) = (&self.here.member, request.declared.start);
+        self.check_request(request.action, start)?;
         let running = self.now().await;
-        // Fenced members may still run before the decision.
-        let mut preflight = Preflight::new(self.conditions(action, &running, &["dead"]).await);
-        if !self.survives(action) {
+        let mut preflight = Preflight::new(vec![self.no_quorum(&running)]);
+        if request.survives {
+            let startable =
+                self.startable(!self.here.file.steps_alone(start).arguments.is_empty()).await;
+            preflight.preconditions.push(Precondition::of("startable", startable));
+        }
+        // Only those two change by the second. An execution also holds the disk, which the others read.
+        if !request.survives || matches!(request.occasion, Occasion::Again(_)) {
             return Ok((witness_of(&running.unwrap_or_default()), preflight));
         }
-        let member = &self.here.member;
         Box::pin(self.add_limits(&mut preflight)).await;
-        let is_in_place =
-            !self.here.file.alone.restart && start_of(action).is_none() && running.is_ok();
-        let (kept, source) = match self.kept(running).await {
+        if matches!(request.occasion, Occasion::Preflight) {
+            preflight.warnings.extend(Box::pin(self.weaknesses()).await);
+        }
+        let (kept, source) = match self.data_to_keep(running).await {
             Ok(kept) => kept,
             Err(why) => {
                 preflight.preconditions.push(Precondition::of("readable", Err(why)));
                 return Ok((Witness::default(), preflight));
             }
         };
-        if start_of(action) == Some(StartKind::First) {
+        if start == Some(StartKind::First) {
             let fact = format!("{member} is at position {}", kept.position.unwrap_or(0));
             let is_empty = kept.position == Some(0);
             preflight.preconditions.push(Precondition::check("no-data", is_empty, fact));
@@ -94,9 +92,6 @@ impl FileAdapter {
             ));
         }
         preflight.estimate = Some(USUAL);
-        if !is_in_place {
-            self.add_space(&mut preflight).await;
-        }
         let witness = witness_of(&kept).with(SOURCE, Measure::Value(source.to_owned()));
         (preflight.position, preflight.kept) = (kept.position, Some(kept));
         Ok((witness, preflight))
@@ -104,39 +99,12 @@ impl FileAdapter {
 
     /// Adds the room and the time that a copy of the data needs.
     pub(super) async fn add_space(&self, preflight: &mut Preflight) {
-        if matches!(self.here.data.try_exists(), Ok(false)) {
-            return;
+        if !matches!(self.here.data.try_exists(), Ok(false)) {
+            Space::of(self.all_copies().await).await.add_to(preflight);
         }
-        let copies = self.all_copies().await;
-        let space =
-            quorate_platform::blocking::run(move || copies?.space().map_err(|it| it.to_string()));
-        let result = match space.await.unwrap_or_else(|why| Err(why.to_string())) {
-            Ok((needed, free)) => {
-                (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
-                preflight.estimate = Some(USUAL + copy_time(needed));
-                let full = format!(
-                    "a copy needs {needed} bytes and {free} are free; make room in forensic_dir"
-                );
-                (needed <= free).then(|| "the forensic copy fits".to_owned()).ok_or(full)
-            }
-            Err(why) => Err(format!("{why}; correct that, or list it in not_copied")),
-        };
-        preflight.preconditions.push(Precondition::of("copy-space", result));
     }
 
-    /// Returns the conditions that can change by the second. The members listed under `ended` must be silent.
-    pub(super) async fn conditions(
-        &self,
-        action: &Action,
-        running: &Result<Reading, String>,
-        ended: &[&str],
-    ) -> Vec<Precondition> {
-        let member = &self.here.member;
-        // The execution's check may be the last one before the member goes on alone.
-        let limit = |name: &str| {
-            if ended == ENDED { PROBE } else { self.agent.time_to_answer(&[name], PROBE) }
-        };
-        let mut conditions = silent_within(&self.ports(), action, ended, limit).await;
+    fn no_quorum(&self, running: &Result<Reading, String>) -> Precondition {
         // A member may have a quorum and still take no writes, as under flow control.
         let quorum = match running.as_ref().map(|now| (now.serving, now.participating)) {
             Ok((Some(true), _)) => Err("takes writes, so its cluster has a quorum"),
@@ -146,21 +114,11 @@ impl FileAdapter {
             Ok(_) | Err(_) => Ok("takes no writes"),
         };
         let (Ok(fact) | Err(fact)) = quorum;
-        conditions.push(Precondition::check(
-            "no-quorum",
-            quorum.is_ok(),
-            format!("{member} {fact}"),
-        ));
-        if self.survives(action) {
-            let steps = self.here.file.steps_alone(start_of(action));
-            let startable = self.startable(!steps.arguments.is_empty()).await;
-            conditions.push(Precondition::of("startable", startable));
-        }
-        conditions
+        Precondition::check("no-quorum", quorum.is_ok(), format!("{} {fact}", self.here.member))
     }
 
     /// Returns the data that a start alone would keep, and the place from which that is known.
-    async fn kept(
+    async fn data_to_keep(
         &self,
         running: Result<Reading, String>,
     ) -> Result<(Reading, &'static str), String> {
@@ -221,7 +179,7 @@ impl FileAdapter {
     }
 
     /// Returns what a recovery would lack, as far as that shows without one (*true-forecast*).
-    pub(super) async fn weaknesses(&self) -> Vec<String> {
+    async fn weaknesses(&self) -> Vec<String> {
         let file = &self.here.file;
         let mut found = Vec::from_iter(self.missing_programs().await);
         found.extend(file.probe_warning());

@@ -33,7 +33,6 @@ mod pending;
 mod placeholder;
 mod quoting;
 mod reading;
-mod rehearse;
 mod relist;
 mod restart;
 mod script;

@@ -1,6 +1,6 @@
 //! `[adapter.exec.start_alone]`: `declare-dead` for a system that recovers by a flag such as `--single`.
 //!
-//! The agent restarts the survivor through the gate, which appends the flag. The operator's program
+//! The agent runs its own [procedure](crate::remediations::declare), and the gate appends the flag. The operator's program
 //! supplies the witness, further preconditions and the verdict; its `execute` and `rollback` are not
 //! called for `declare-dead`. With `first_start` and `cold_start` the same steps start a stopped cluster.
 
@@ -11,6 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use serde::Deserialize;
@@ -18,18 +19,23 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ExecAdapter;
+use super::changes::Subject;
+use crate::action::alone::{Attempt, Flaw, Seen, StartAlone};
 use crate::action::role::{Roles, Starts};
 use crate::action::{
     Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PermitOffers,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared,
+    Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::member::copies::Copies;
 use crate::member::service::{MANAGERS, Service};
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::remediations::declare::survivor;
-use crate::remediations::declare::survivor::{ENDED, Survivor, can_stop, until_healthy};
+use crate::remediations::declare::checks::can_stop;
+use crate::remediations::declare::lineage::Lineage;
+use crate::remediations::declare::old_data::OldData;
+use crate::remediations::declare::survivor::{PROBE, Survivor, is_healthy};
+use crate::remediations::declare::system::{Declarable, Liveness, Occasion, Request};
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The table `[adapter.exec.start_alone]`.
@@ -51,7 +57,7 @@ pub(super) struct StartAloneTable {
 
 /// An `exec` adapter whose declarations the agent executes.
 #[derive(Debug)]
-struct StartAlone {
+struct ByFlag {
     new_history: bool,
     program: ExecAdapter,
     member: MemberId,
@@ -60,6 +66,7 @@ struct StartAlone {
     service: Service,
     copies: Copies,
     permits: PermitOffers,
+    lineage: Lineage,
     starts: Vec<StartKind>,
     /// The duration of the program's last `prepare`.
     prepare_took: watch::Sender<Duration>,
@@ -96,7 +103,7 @@ pub(super) fn build(
         let key = if is_first { "start_alone.first_start" } else { "start_alone.cold_start" };
         return Err(table.refuse(key, "true", why));
     }
-    Ok(Arc::new(StartAlone {
+    Ok(Arc::new(ByFlag {
         starts,
         new_history: config.new_history,
         program,
@@ -106,13 +113,26 @@ pub(super) fn build(
         service,
         copies: Copies::new(data_dir, forensic_dir),
         permits: site.permit_offers(),
+        lineage: Lineage::new(table.guarded().agent),
         prepare_took: watch::Sender::default(),
     }))
 }
 
-impl StartAlone {
-    fn survives(&self, action: &Action) -> bool {
-        action.kind == Kind::DeclareDead && action.param("survivor") == Some(self.member.as_str())
+impl ByFlag {
+    fn survivor(&self) -> Survivor<'_> {
+        Survivor {
+            system: self,
+            member: self.member.as_str(),
+            service: Some(&self.service),
+            permits: &self.permits,
+            lineage: &self.lineage,
+            old: OldData::Copied(&self.copies),
+            ask: PROBE,
+            grace: Duration::MAX,
+            pause: None,
+            histories: None,
+            peers_setting: "that it has a [[peer]] table",
+        }
     }
 
     /// Checks that the agent can stop the member, and that its gate can start it alone.
@@ -132,69 +152,82 @@ impl StartAlone {
         Ok(state)
     }
 
-    /// Returns the agent's own preconditions. Fenced members may still run before the decision.
-    async fn conditions(&self, action: &Action, silent: &[&str]) -> Vec<Precondition> {
-        if action.kind != Kind::DeclareDead {
-            return Vec::new();
-        }
-        let peers = self.peers.others();
-        let mut conditions = survivor::silent(&peers, action, silent).await;
-        if self.survives(action) {
-            let room = self.copies.room().map(|()| "the forensic copy fits".to_owned());
-            conditions.push(Precondition::of("copy-space", room.map_err(|why| why.to_string())));
-            conditions.push(Precondition::of("startable", self.startable().await));
-        }
-        conditions
-    }
-
-    /// Starts the member and waits until its probe passes.
-    async fn start(&self, end: Instant) -> Result<(), String> {
-        self.service.start().await?;
-        until_healthy(&self.service, &self.own, end, "action.execute_ms").await
-    }
-
-    /// Repeats the program's checks, unless they would use up the time for the start. They have then
-    /// just passed, before the claim.
-    async fn prepare_again(&self, prepared: &Prepared, order: &Order) -> Result<Prepared, String> {
-        if *self.prepare_took.borrow() > order.deadline / 4 {
-            return Ok(prepared.clone());
-        }
-        let again = self.program.prepare(&prepared.action, &prepared.plan, order.deadline);
-        let again = order.within(order.deadline, again).await;
-        again.map_err(|why| format!("the call `prepare`: {why}"))?.map_err(|why| why.to_string())
-    }
-
-    async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let action = &prepared.action;
-        if !self.survives(action) {
-            return Execution::refused(format!("{} is not the survivor", self.member));
-        }
-        let mut again = match self.prepare_again(prepared, order).await {
-            Ok(again) => again,
-            Err(why) => return Execution::refused(why),
+    /// Calls the program's `prepare`. Before the stop that is left out if it would use up the time for the start:
+    /// its checks have then just passed, before the claim.
+    async fn ask_program(
+        &self,
+        request: &Request<'_>,
+    ) -> Result<(Witness, Preflight), PrepareRefused> {
+        let (begun, deadline) = (Instant::now(), request.deadline);
+        let measuring = self.program.measure(request.action, deadline);
+        let Occasion::Again(earlier) = request.occasion else {
+            let measured = measuring.await?;
+            self.prepare_took.send_replace(begun.elapsed());
+            return Ok(measured);
         };
-        again.preconditions.extend(self.conditions(action, ENDED).await);
-        if let Some(why) = again.why_not() {
-            return Execution::refused(why);
+        let mut conditions = earlier.preconditions.clone();
+        if *self.prepare_took.borrow() <= deadline / 4 {
+            let late = |_| PrepareRefused::no_witness("the call `prepare`: the deadline passed");
+            conditions =
+                tokio::time::timeout(deadline, measuring).await.map_err(late)??.1.preconditions;
         }
-        let survivor =
-            Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
-        let silent = async {
-            let peers = self.peers.others();
-            survivor::silent(&peers, action, ENDED).await
-        };
-        let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
-        match order.unless_abandoned(started).await {
-            Some(Ok(((), detail))) => Execution::applied(detail),
-            Some(Err(failed)) => failed,
-            None => survivor.abandon().await,
-        }
+        Ok((Witness::default(), Preflight::new(conditions)))
     }
 }
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Starts for StartAlone {
+impl StartAlone for ByFlag {
+    async fn is_up(&self) -> Result<(), String> {
+        is_healthy(&self.own).await
+    }
+
+    /// The program compares the data, and makes its own test write.
+    async fn observe(&self, attempt: &Attempt, within: Duration) -> Seen {
+        let MeasuredEffect { effect, after, difference } =
+            self.program.measured(&attempt.prepared, Subject::Effect, within).await;
+        let flaw = match effect {
+            Effect::Effective => None,
+            Effect::Ineffective | Effect::None => Some(Flaw::Unfit(difference.clone())),
+            Effect::Harmful => Some(Flaw::Lost(difference.clone())),
+            Effect::Inconclusive => Some(Flaw::Silent(difference.clone())),
+        };
+        Seen { measures: after, data: None, flaw, fact: Some(difference) }
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Declarable for ByFlag {
+    async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
+        let (witness, mut preflight) = self.ask_program(request).await?;
+        // A program that checks nothing stays refused.
+        if preflight.preconditions.is_empty() {
+            let why = "the adapter measured no precondition";
+            preflight.preconditions.push(Precondition::check("preconditions", false, why));
+        } else if request.survives {
+            preflight.preconditions.push(Precondition::of("startable", self.startable().await));
+        }
+        Ok((witness, preflight))
+    }
+
+    fn kept(&self, _witness: &Witness) -> Result<Reading, String> {
+        Ok(Reading::default())
+    }
+
+    async fn liveness(&self, member: &str, limit: Duration) -> Liveness {
+        let peer = self.peers.others().into_iter().find(|(name, _)| name.as_str() == member);
+        Liveness::by(peer.map(|(_, probe)| probe), limit).await
+    }
+
+    async fn copies(&self) -> Result<Option<Copies>, String> {
+        Ok(Some(self.copies.clone()))
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Starts for ByFlag {
     fn needs(&self, start: StartKind) -> bool {
         self.starts.contains(&start)
     }
@@ -214,7 +247,7 @@ impl Starts for StartAlone {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for StartAlone {
+impl Adapter for ByFlag {
     fn describe(&self) -> Description {
         self.program.describe()
     }
@@ -238,14 +271,12 @@ impl Adapter for StartAlone {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let begun = Instant::now();
-        let mut prepared = self.program.prepare(action, plan, deadline).await?;
-        self.prepare_took.send_replace(begun.elapsed());
-        // A program that checks nothing stays refused.
-        if !prepared.preconditions.is_empty() {
-            prepared.preconditions.extend(self.conditions(action, &["dead"]).await);
+        if action.kind != Kind::DeclareDead {
+            return self.program.prepare(action, plan, deadline).await;
         }
-        Ok(prepared)
+        let (witness, Preflight { preconditions, .. }) =
+            self.survivor().examine(action, Occasion::Prepare, deadline).await?;
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
     async fn preflight(
@@ -254,31 +285,24 @@ impl Adapter for StartAlone {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let mut preflight = self.program.preflight(action, plan, deadline).await?;
-        if !preflight.preconditions.is_empty() {
-            preflight.preconditions.extend(self.conditions(action, &["dead"]).await);
+        if action.kind != Kind::DeclareDead {
+            return self.program.preflight(action, plan, deadline).await;
         }
-        Ok(preflight)
+        Ok(self.survivor().examine(action, Occasion::Preflight, deadline).await?.1)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         if prepared.action.kind == Kind::DeclareDead {
-            return Box::pin(self.declare(prepared, order)).await;
+            return self.survivor().execute(prepared, order).await;
         }
         self.program.execute(prepared, order).await
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let verdict = self.program.verify(prepared, deadline).await;
-        // A program cannot measure a stopped member, and an inconclusive outcome would hold the slot.
-        if verdict.effect == Effect::Inconclusive
-            && self.survives(&prepared.action)
-            && !self.service.is_starting_or_running().await
-        {
-            let difference = "the survivor does not run; see its log".to_owned();
-            return MeasuredEffect { effect: Effect::Ineffective, difference, ..verdict };
+        if prepared.action.kind == Kind::DeclareDead {
+            return self.survivor().verify(prepared, deadline).await;
         }
-        verdict
+        self.program.verify(prepared, deadline).await
     }
 
     fn starts_alone(&self) -> bool {
@@ -286,7 +310,7 @@ impl Adapter for StartAlone {
     }
 
     async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
-        self.copies.bytes().await
+        self.survivor().bytes_to_copy().await
     }
 
     fn copies(&self, kind: Kind) -> bool {
@@ -295,7 +319,7 @@ impl Adapter for StartAlone {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         if prepared.action.kind == Kind::DeclareDead {
-            return survivor::put_back(Some(&self.service), &self.copies, order).await;
+            return self.survivor().roll_back(prepared, order).await;
         }
         self.program.rollback(prepared, order).await
     }
@@ -307,7 +331,7 @@ impl Adapter for StartAlone {
         deadline: Duration,
     ) -> MeasuredEffect {
         if prepared.action.kind == Kind::DeclareDead {
-            return survivor::verify_put_back(Some(&self.service), &self.copies, proposal).await;
+            return self.survivor().verify_roll_back(prepared, proposal).await;
         }
         self.program.verify_rollback(prepared, proposal, deadline).await
     }

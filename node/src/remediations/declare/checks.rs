@@ -1,0 +1,193 @@
+//! The checks of a declaration: before the vote, before the claim, and again before the stop. None changes the member.
+
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join};
+
+use super::old_data::OldData;
+use super::survivor::{PROBE, Survivor, parse};
+use super::system::{Liveness, Occasion, Request};
+use crate::action::{
+    Action, ConditionResult, Declared, Order, Precondition, Preflight, PrepareRefused, Prepared,
+    Witness,
+};
+use crate::host::join::join_all;
+use crate::member::copies::Copies;
+use crate::member::service::{MANAGERS, Service};
+use crate::probe::{Presence, Probe};
+
+/// The assumed speed of a forensic copy, which is written once and read twice.
+const COPY_BYTES_PER_SECOND: u64 = 50 << 20;
+
+fn copy_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
+}
+
+/// The bytes that a forensic copy needs and the bytes that are free for it, or the reason why none can be made.
+#[derive(Debug)]
+pub(crate) struct Space(Result<(u64, u64), String>);
+
+impl Space {
+    pub(crate) async fn of(copies: Result<Copies, String>) -> Self {
+        let space =
+            quorate_platform::blocking::run(move || copies?.space().map_err(|it| it.to_string()));
+        Self(space.await.unwrap_or_else(|why| Err(why.to_string())))
+    }
+
+    fn needed(&self) -> u64 {
+        self.0.as_ref().map_or(0, |(needed, _)| *needed)
+    }
+
+    /// Adds the precondition `copy-space`, and the time of the copy. A system's own figures stay.
+    pub(crate) fn add_to(self, preflight: &mut Preflight) {
+        let result = match self.0 {
+            Ok((needed, free)) => {
+                if preflight.needed_bytes.is_none() {
+                    (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
+                }
+                preflight.estimate = preflight.estimate.map(|time| time + copy_time(needed));
+                let fact = format!("the forensic copy needs {needed} bytes, and {free} are free");
+                if needed <= free {
+                    Ok(fact)
+                } else {
+                    Err(format!("{fact}; make room in forensic_dir"))
+                }
+            }
+            Err(why) => Err(format!(
+                "{why}; the agent's user must read the data and write forensic_dir, and a system \
+                 file can list an entry in not_copied"
+            )),
+        };
+        preflight.preconditions.push(Precondition::of("copy-space", result));
+    }
+}
+
+/// Checks that the agent could stop the member that `own` probes, and that the gate knows its data. Describes
+/// its state.
+pub(crate) async fn can_stop(service: &Service, own: &Probe) -> Result<String, String> {
+    service.remains.can_stop().await?;
+    let running = service.running().await?;
+    if running.is_none() && own.presence(PROBE).await == Presence::Somebody {
+        let setting = service.command_setting();
+        return Err(format!("the member answers, but no process of {setting} runs; stop it"));
+    }
+    service.check_directory().await?;
+    Ok(running.map_or("stopped".to_owned(), |run| run.to_string()))
+}
+
+impl Survivor<'_> {
+    /// Takes the witness and checks every precondition.
+    pub(crate) fn examine<'a>(
+        &'a self,
+        action: &'a Action,
+        occasion: Occasion<'a>,
+        deadline: Duration,
+    ) -> BoxFuture<'a, Result<(Witness, Preflight), PrepareRefused>> {
+        Box::pin(async move {
+            let declared = &parse(action)?;
+            let survives = declared.survivor == self.member;
+            let space = if survives { self.space(declared).await } else { None };
+            let (ask, copy_bytes) = (self.ask, space.as_ref().map_or(0, Space::needed));
+            let request =
+                Request { action, declared, survives, occasion, deadline, ask, copy_bytes };
+            // The fenced may answer until the decision makes their own agents stop them.
+            let names: Vec<&String> = match occasion {
+                Occasion::Prepare | Occasion::Preflight => declared.dead.iter().collect(),
+                Occasion::Again(_) => declared.ended().collect(),
+            };
+            let (others, examined) =
+                join(self.ask_all(names, true), self.system.examine(&request)).await;
+            let (witness, mut preflight) = examined?;
+            preflight.preconditions = [self.silent(others), preflight.preconditions].concat();
+            if let Some(space) = space {
+                space.add_to(&mut preflight);
+            }
+            Ok((witness, preflight))
+        })
+    }
+
+    /// Checks everything again, just before the stop. A survivor that already serves alone is refused too, because
+    /// it was started without this declaration's permission.
+    pub(super) async fn check_again(
+        &self,
+        prepared: &Prepared,
+        order: &Order,
+    ) -> Result<&Service, String> {
+        if !prepared.action.leaves(self.member) {
+            return Err(format!("{} is not the survivor", self.member));
+        }
+        let examined = self.examine(&prepared.action, Occasion::Again(prepared), order.deadline);
+        let (_, preflight) = examined.await.map_err(|refused| refused.to_string())?;
+        Precondition::require(&preflight.preconditions)?;
+        let needed = copy_time(preflight.needed_bytes.unwrap_or(0));
+        if matches!(self.old, OldData::Copied(_)) && order.copy < needed {
+            return Err(format!(
+                "the decision's window leaves {} s for a forensic copy that takes about {} s; \
+                 propose the declaration again with a larger --param work-ms=N, \
+                 or lower action.execute_ms",
+                order.copy.as_secs(),
+                needed.as_secs()
+            ));
+        }
+        self.service
+            .ok_or_else(|| format!("this agent cannot start its member; configure {MANAGERS}"))
+    }
+
+    /// Returns the size of the forensic copy, from which its deadline follows. A backup's size says nothing
+    /// about the time of its download.
+    pub(crate) async fn bytes_to_copy(&self) -> Option<u64> {
+        let OldData::Copied(_) = self.old else { return None };
+        self.system.copies().await.ok()??.bytes().await
+    }
+
+    /// Measures the room for the forensic copy, if one would be taken.
+    async fn space(&self, declared: &Declared) -> Option<Space> {
+        let is_copied = self.service.is_some()
+            && matches!(self.old, OldData::Copied(_))
+            && self.system.stays_running(declared.start).await.is_none();
+        if !is_copied {
+            return None;
+        }
+        Some(Space::of(self.system.copies().await.transpose()?).await)
+    }
+
+    /// Makes the last check that no dead or fenced member answers.
+    pub(super) async fn require_silence(&self, declared: &Declared) -> Result<(), String> {
+        let others = self.ask_all(declared.ended().collect(), false).await;
+        Precondition::require(&self.silent(others))
+    }
+
+    /// Asks these members at once for a sign of life. If a later check follows, it `may_hurry` with those that
+    /// the agent's own probes cannot reach.
+    pub(super) async fn ask_all<'a>(
+        &self,
+        names: Vec<&'a String>,
+        may_hurry: bool,
+    ) -> Vec<(&'a String, Liveness)> {
+        let mut asked = Vec::new();
+        for &name in &names {
+            let hurried = may_hurry.then(|| self.lineage.agent.time_to_answer(&[name], self.ask));
+            asked.push(self.system.liveness(name, hurried.unwrap_or(self.ask)));
+        }
+        let answers = join_all(asked).await;
+        names.into_iter().zip(answers).collect()
+    }
+
+    fn silent(&self, others: Vec<(&String, Liveness)>) -> Vec<Precondition> {
+        let condition = |(name, liveness): (&String, Liveness)| {
+            let state = liveness.text();
+            let (held, fact) = match liveness {
+                Liveness::No => (ConditionResult::Yes, "no answer".to_owned()),
+                Liveness::WithLeader | Liveness::Alone => {
+                    let next = "stop it, or wait until the cluster has recovered by itself";
+                    (ConditionResult::No, format!("it {state}; {next}"))
+                }
+                Liveness::Unknown => {
+                    (ConditionResult::Unknown, format!("it {state}; check {}", self.peers_setting))
+                }
+            };
+            Precondition { name: format!("silent:{name}"), held, fact }
+        };
+        others.into_iter().map(condition).collect()
+    }
+}

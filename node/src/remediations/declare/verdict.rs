@@ -1,0 +1,324 @@
+//! The verdict on a declaration.
+//!
+//! It is effective if the survivor serves by itself, holds the witnessed data and takes writes, while the members
+//! that it ended are silent. Lost data is harmful, and so is a second cluster beside the survivor.
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::mutant;
+use quorate_attest::preflight::{AcceptedLoss, Loss};
+use quorate_attest::reading::Reading;
+use quorate_platform::resolve::timeout;
+use tokio::time::Instant;
+
+use super::survivor::{Histories, PROBE, Survivor};
+use super::system::Liveness;
+use crate::action::alone::{Attempt, Flaw, Seen};
+use crate::action::{Declared, Measure, MeasuredEffect, Prepared, Witness};
+use crate::member::text::list;
+use crate::member::wait::Wait;
+
+/// The time before the deadline in which no further measurement begins.
+const LAST_MEASUREMENT: Duration = Duration::from_secs(10);
+const NOT_ALONE: &str =
+    "the survivor has not gone on alone; remove the cause of the failure, and declare again";
+
+type Verdict = (Effect, String);
+
+fn verdict_on(flaw: Flaw) -> Verdict {
+    match flaw {
+        Flaw::Unfit(why) => (Effect::Ineffective, why),
+        Flaw::Lost(why) => (Effect::Harmful, why),
+        Flaw::Silent(why) | Flaw::Unknown(why) => (Effect::Inconclusive, why),
+    }
+}
+
+/// Compares the position of a member that serves with the one that it held before.
+pub(super) fn compare(was: u64, position: u64, counts_anew: bool) -> Result<String, Flaw> {
+    if position == 0 && was > 0 {
+        return Err(Flaw::Lost(format!(
+            "it takes writes without any data, and held position {was}"
+        )));
+    }
+    let fact = format!("it takes writes at position {position}");
+    if counts_anew {
+        Ok(format!(
+            "{fact}, in a new history that counts anew, so its data is not compared with position {was}"
+        ))
+    } else if position < was {
+        Err(Flaw::Lost(format!("{fact}, and held {was}")))
+    } else {
+        Ok(format!("{fact}, before {was}"))
+    }
+}
+
+/// Returns whether the data `now` has a new history whose positions do not go on from the data `kept`.
+///
+/// A count from 1 soon passes the old position. So a higher one counts only if a new id `is_expected`.
+fn counts_anew(kept: &Reading, now: &Reading, is_expected: bool) -> bool {
+    now.history != kept.history
+        && kept.position > Some(0)
+        && now.position.is_some()
+        && (now.position < kept.position || !is_expected)
+}
+
+/// Judges the signs of life from the members that the declaration has ended.
+fn judge_others(others: &[(&String, Liveness)]) -> Option<Verdict> {
+    let has = |liveness| others.iter().any(|(_, it)| *it == liveness);
+    let effect = if has(Liveness::WithLeader) {
+        Effect::Harmful
+    } else if has(Liveness::Alone) || has(Liveness::Unknown) {
+        Effect::Inconclusive
+    } else {
+        return None;
+    };
+    let states = others.iter().map(|(name, it)| format!("{name} {}", it.text()));
+    Some((effect, format!("beside the survivor, {}", list(states))))
+}
+
+impl Survivor<'_> {
+    /// Measures the member until the verdict is final, or the deadline is near.
+    pub(crate) fn verify<'a>(
+        &'a self,
+        prepared: &'a Prepared,
+        deadline: Duration,
+    ) -> BoxFuture<'a, MeasuredEffect> {
+        Box::pin(async move {
+            let Ok((declared, attempt)) = self.attempt(prepared, None) else {
+                return MeasuredEffect::unmeasured("the witness cannot be read");
+            };
+            let ((effect, difference), after) = if self.old.lacks_backup(&prepared.witness) {
+                ((Effect::Ineffective, "the backup is not in place".to_owned()), Witness::default())
+            } else if self.permits.is_forgone() {
+                // It may serve with its old cluster, which is neither a success nor a second cluster.
+                let seen = self.system.observe(&attempt, deadline).await;
+                let lost = seen.flaw.filter(|flaw| matches!(flaw, Flaw::Lost(_)));
+                (verdict_on(lost.unwrap_or(Flaw::Unfit(NOT_ALONE.to_owned()))), seen.measures)
+            } else {
+                self.await_verdict(&declared, &attempt, deadline).await
+            };
+            if effect == Effect::Effective {
+                self.system.note_success().await;
+            }
+            MeasuredEffect { effect, after, difference }
+        })
+    }
+
+    async fn await_verdict(
+        &self,
+        declared: &Declared,
+        attempt: &Attempt,
+        deadline: Duration,
+    ) -> (Verdict, Witness) {
+        let end = Instant::now() + deadline;
+        let last = end - LAST_MEASUREMENT.min(deadline / 2);
+        // Whatever the verdict, it may take writes from here on.
+        self.follow_history(attempt, &attempt.kept);
+        // The comparison may scan all the data, so it is not repeated once it has passed.
+        let mut held = None;
+        loop {
+            let seen = self.system.observe(attempt, end.duration_since(Instant::now())).await;
+            if let Some(now) = seen.data.as_ref().filter(|now| now.position.is_some()) {
+                self.follow_history(attempt, now);
+                if self.is_other_data(attempt, now) {
+                    return (self.stop_other_data(attempt).await, seen.measures);
+                }
+            }
+            // A stopped member cannot be measured, and an inconclusive outcome would hold the slot.
+            if matches!(seen.flaw, Some(Flaw::Silent(_))) && !self.runs().await {
+                let why = "the survivor does not run; see its log".to_owned();
+                return ((Effect::Ineffective, why), seen.measures);
+            }
+            let judged = self.judge(declared, attempt, &seen, &mut held, end).await;
+            let verdict = judged.unwrap_or_else(verdict_on);
+            let wait =
+                self.pause.filter(|_| !matches!(verdict.0, Effect::Effective | Effect::Harmful));
+            match wait {
+                Some(pause) if Wait::until(last, pause).again().await => {}
+                Some(_) | None => {
+                    let held = held.map(|held| ("compared".to_owned(), Measure::Value(held)));
+                    return (verdict, seen.measures.merged(&Witness::from_iter(held)));
+                }
+            }
+        }
+    }
+
+    async fn runs(&self) -> bool {
+        match self.service {
+            Some(service) => service.is_starting_or_running().await,
+            None => false,
+        }
+    }
+
+    async fn judge(
+        &self,
+        declared: &Declared,
+        attempt: &Attempt,
+        seen: &Seen,
+        held: &mut Option<String>,
+        end: Instant,
+    ) -> Result<Verdict, Flaw> {
+        seen.flaw.clone().map_or(Ok(()), Err)?;
+        let position = seen.data.as_ref().map(|now| self.compare_position(&attempt.kept, now));
+        let position = position.transpose()?;
+        if held.is_none() {
+            *held = self.system.holds(attempt, end.duration_since(Instant::now())).await?;
+        }
+        if let Some(verdict) = self.beside(declared).await {
+            return Ok(verdict);
+        }
+        self.system.write(attempt, seen).await?;
+        let facts = [seen.fact.clone(), position, held.clone()].into_iter().flatten();
+        Ok((Effect::Effective, Vec::from_iter(facts).join("; ")))
+    }
+
+    fn compare_position(&self, kept: &Reading, now: &Reading) -> Result<String, Flaw> {
+        let Some((was, position)) = kept.position.zip(now.position) else {
+            return Err(Flaw::Unknown(
+                "it takes writes, but has no position to compare".to_owned(),
+            ));
+        };
+        compare(was, position, self.has_counted_anew(kept, now)).map_err(|flaw| {
+            if self.histories.is_none() || position == 0 {
+                return flaw;
+            }
+            Flaw::Lost(format!(
+                "{flaw}; if the system counts anew after a start alone, give its new id in [read] \
+                 history, and set [alone] new_history"
+            ))
+        })
+    }
+
+    /// Looks for signs of life from the dead and the fenced. Where a port does not tell whether its member is a
+    /// part of a quorum, that member's own agent may.
+    async fn beside(&self, declared: &Declared) -> Option<Verdict> {
+        let mut others = self.ask_all(declared.ended().collect(), false).await;
+        if others.iter().any(|(_, it)| *it == Liveness::Alone) {
+            let participants = self.participants().await.unwrap_or_default();
+            for (name, liveness) in &mut others {
+                if *liveness == Liveness::Alone && participants.contains(name) {
+                    *liveness = Liveness::WithLeader;
+                }
+            }
+        }
+        judge_others(&others).filter(|_| !mutant::is("verdict-ignores-the-dead"))
+    }
+
+    /// Returns the members that participate now by their agents' readings, the dead included.
+    async fn participants(&self) -> Option<Vec<String>> {
+        let (readings, view) = (self.lineage.agent.readings()?, self.lineage.agent.view());
+        let all = timeout(PROBE, readings.fetch(view.history()?)).await.ok()?.ok()?;
+        let found = all.current().filter(|(_, note)| note.reading.participating == Some(true));
+        Some(found.map(|(name, _)| name.to_string()).collect())
+    }
+
+    fn has_counted_anew(&self, kept: &Reading, now: &Reading) -> bool {
+        self.histories.is_some_and(|Histories { cluster, are_renewed }| {
+            // A disk that gives no history has the cluster's name, which the running member replaces.
+            let is_unnamed = kept.history.as_ref().is_none_or(|it| it.as_str() == cluster.as_str());
+            counts_anew(kept, now, are_renewed || is_unnamed)
+        })
+    }
+
+    /// Records that the newest declaration has led to the data `now`. It needs only the witness and the log, so
+    /// it also works after a crash.
+    fn follow_history(&self, attempt: &Attempt, now: &Reading) {
+        let view = self.lineage.agent.view();
+        let known = self.histories.and_then(|it| view.history()?.cluster(it.cluster));
+        if let Some(survivor) = known.and_then(|it| it.standing.survivor.as_ref()) {
+            let counts_anew = self.has_counted_anew(&attempt.kept, now);
+            self.note_fork(attempt, now.history.clone(), survivor.token.number.get(), counts_anew);
+        }
+    }
+
+    /// Returns whether the survivor holds data that does not compare with the kept data, and neither the system
+    /// nor the voted text allows for that. One without any data is rolled back instead.
+    fn is_other_data(&self, attempt: &Attempt, now: &Reading) -> bool {
+        now.position > Some(0)
+            && self.has_counted_anew(&attempt.kept, now)
+            && self.histories.is_some_and(|it| !it.are_renewed)
+            && !AcceptedLoss::among(&attempt.prepared.action.params).covers(Loss::UNKNOWN)
+    }
+
+    /// Stops a survivor with other data: no other one can be chosen while it serves (*last-copy*).
+    async fn stop_other_data(&self, attempt: &Attempt) -> Verdict {
+        let member = self.member;
+        let stopped = match self.service {
+            Some(service) => service.stop().await,
+            None => Err("this agent does not manage it".to_owned()),
+        };
+        let state = stopped.map_or_else(
+            |why| format!("must be stopped ({why})"),
+            |()| "is stopped again".to_owned(),
+        );
+        let next = if attempt.start.is_some() {
+            format!(
+                "`quorate system start` takes another member; with `--member {member}` it accepts an \
+                 unknown loss"
+            )
+        } else {
+            "Declare again with another survivor, or with `--accept-loss unknown`".to_owned()
+        };
+        let difference = format!(
+            "{member} came up in another history than was read before, so its data may be damaged, \
+             and it {state}. {next}. If the system always does that, set [alone] new_history"
+        );
+        (Effect::Ineffective, difference)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_history_goes_on_from_the_old_one_only_if_it_is_expected_and_not_lower() {
+        let data = |(position, history): (u64, &str)| {
+            let mut reading = Reading::at(Some(position));
+            reading.history = history.parse().ok();
+            reading
+        };
+        for (kept, now, is_expected, is_anew) in [
+            ((49, "a"), (1, "b"), false, true),
+            ((49, "a"), (1, "b"), true, true),
+            ((49, "a"), (60, "b"), false, true),
+            ((49, "a"), (60, "b"), true, false),
+            ((49, "a"), (1, "a"), false, false),
+            ((0, "a"), (1, "b"), false, false),
+        ] {
+            let found = counts_anew(&data(kept), &data(now), is_expected);
+            assert_eq!(found, is_anew, "{kept:?} to {now:?}, expected: {is_expected}");
+        }
+    }
+
+    #[test]
+    fn a_lower_position_is_a_loss_unless_the_count_is_new_and_an_empty_member_always_is() {
+        for (was, position, counts_anew, is_lost) in [
+            (5, 5, false, false),
+            (5, 9, false, false),
+            (5, 4, false, true),
+            (5, 1, true, false),
+            (5, 0, true, true),
+            (0, 0, false, false),
+        ] {
+            let compared = compare(was, position, counts_anew);
+            assert_eq!(matches!(compared, Err(Flaw::Lost(_))), is_lost, "{compared:?}");
+        }
+    }
+
+    #[test]
+    fn a_dead_member_with_a_leader_is_harmful_and_any_other_sign_of_life_inconclusive() {
+        let (n2, n3) = ("n2".to_owned(), "n3".to_owned());
+        for (one, other, effect) in [
+            (Liveness::No, Liveness::No, None),
+            (Liveness::No, Liveness::Alone, Some(Effect::Inconclusive)),
+            (Liveness::Unknown, Liveness::No, Some(Effect::Inconclusive)),
+            (Liveness::Alone, Liveness::WithLeader, Some(Effect::Harmful)),
+        ] {
+            let verdict = judge_others(&[(&n2, one), (&n3, other)]);
+            assert_eq!(verdict.map(|(effect, _)| effect), effect, "{one:?}, {other:?}");
+        }
+    }
+}
