@@ -226,7 +226,11 @@ pub(crate) fn put_back(
         let file = directory.file_name().unwrap_or_default().to_string_lossy();
         directory.with_file_name(format!("{file}.{ending}-{name}"))
     };
-    let (restoring, refuted) = (beside("restoring"), beside("refuted"));
+    let restoring = beside("restoring");
+    // What an earlier restore of this copy has moved aside is kept too.
+    let further = (2_u32..).map(|attempt| beside(&format!("refuted-{attempt}")));
+    let mut places = std::iter::once(beside("refuted")).chain(further);
+    let refuted = places.find(|path| !path.exists()).unwrap_or_default();
     if restoring.exists() {
         fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
     }
@@ -237,7 +241,7 @@ pub(crate) fn put_back(
         return Err(ForensicError::Differs { path: restoring, found, wanted });
     }
     awaited.step(|| {
-        if directory.exists() && !refuted.exists() {
+        if directory.exists() {
             fs::rename(directory, &refuted).map_err(disk(directory))?;
         }
         // A crash here leaves no directory. The probe then reports that the copy is not restored, and a retry restores
@@ -567,6 +571,11 @@ mod tests {
         );
         assert_eq!(tree_digest(&data).unwrap(), before);
         assert!(root.path().join("d.refuted-p1/member/new").is_file(), "moved aside, not deleted");
+        fs::write(data.join("member/newer"), b"newer").unwrap();
+        put_back((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap();
+        assert_eq!(tree_digest(&data).unwrap(), before, "a copy can be restored again");
+        assert!(root.path().join("d.refuted-p1/member/new").is_file());
+        assert!(root.path().join("d.refuted-2-p1/member/newer").is_file());
     }
 
     #[test]
