@@ -64,6 +64,11 @@ fn counts_anew(kept: &Reading, now: &Reading, is_expected: bool) -> bool {
         && (now.position < kept.position || !is_expected)
 }
 
+/// Returns whether the system's own member list was read, and has one entry.
+fn lists_only_itself(seen: &Seen) -> bool {
+    seen.data.as_ref().is_some_and(|now| now.peers.len() == 1)
+}
+
 /// Judges the signs of life from the members that the declaration has ended.
 fn judge_others(others: &[(&String, Liveness)]) -> Option<Verdict> {
     let has = |liveness| others.iter().any(|(_, it)| *it == liveness);
@@ -166,7 +171,7 @@ impl Survivor<'_> {
         if held.is_none() {
             *held = self.system.holds(attempt, end.duration_since(Instant::now())).await?;
         }
-        if let Some(verdict) = self.beside(declared).await {
+        if let Some(verdict) = self.beside(declared, attempt, seen).await {
             return Ok(verdict);
         }
         self.system.write(attempt, seen).await?;
@@ -192,11 +197,16 @@ impl Survivor<'_> {
     }
 
     /// Looks for signs of life from the dead and the fenced. Where a port does not tell whether its member is a
-    /// part of a quorum, that member's own agent may.
-    async fn beside(&self, declared: &Declared) -> Option<Verdict> {
+    /// part of a quorum, that member's own agent may. The quorum could be the survivor's, which a rollback would
+    /// end. So it counts as a second cluster only while the survivor lists no other member.
+    async fn beside(&self, declared: &Declared, attempt: &Attempt, seen: &Seen) -> Option<Verdict> {
         let mut others = self.ask_all(declared.ended().collect(), false).await;
-        if others.iter().any(|(_, it)| *it == Liveness::Alone) {
-            let participants = self.participants().await.unwrap_or_default();
+        if others.iter().any(|(_, it)| *it == Liveness::Alone) && lists_only_itself(seen) {
+            let mut participants = self.participants().await.unwrap_or_default();
+            // One of them may have joined it since that measurement.
+            if !lists_only_itself(&self.system.observe(attempt, PROBE).await) {
+                participants.clear();
+            }
             for (name, liveness) in &mut others {
                 if *liveness == Liveness::Alone && participants.contains(name) {
                     *liveness = Liveness::WithLeader;
@@ -271,7 +281,19 @@ impl Survivor<'_> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_attest::reading::health::Peer;
+
     use super::*;
+
+    #[test]
+    fn a_survivor_is_apart_from_the_others_only_by_a_list_without_them() {
+        assert!(!lists_only_itself(&Seen::default()));
+        for (names, is_apart) in [(vec![], false), (vec!["n1"], true), (vec!["n1", "n2"], false)] {
+            let mut now = Reading::at(Some(1));
+            now.peers = names.into_iter().map(|name: &str| Peer::new(name, 1)).collect();
+            assert_eq!(lists_only_itself(&Seen { data: Some(now), ..Seen::default() }), is_apart);
+        }
+    }
 
     #[test]
     fn a_new_history_goes_on_from_the_old_one_only_if_it_is_expected_and_not_lower() {
