@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{Digest, MemberId, Word};
+use quorate_attest::id::{AdapterName, Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 
@@ -84,9 +84,9 @@ pub trait ClusterView: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Returns the adapter that executes `readmit` with `method join`, if this system can join a member on the empty
-    /// directory that `gate` names.
-    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+    /// Returns the common adapter for `readmit` over this system's primitives, if its members can join.
+    /// `table` is this adapter's name.
+    fn rejoin(&self, _table: AdapterName, _gate: GateConfig) -> Option<Arc<dyn Adapter>> {
         None
     }
 }

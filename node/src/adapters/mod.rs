@@ -17,7 +17,7 @@ pub use crate::member::site::Site;
 pub use crate::member::undo_timer::run_undo_timer;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
-pub use crate::remediations::declare::readmit::seat_conditions;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub use crate::remediations::rejoin::place::seat_conditions;
 pub use crate::remediations::restart::adapter::RestartAdapter;
 pub use crate::remediations::table::AdapterConfigError;

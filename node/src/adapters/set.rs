@@ -29,8 +29,8 @@ use crate::observe::agent_state::AgentState;
 use crate::observe::guarded::GuardedSystems;
 use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
-use crate::remediations::declare::readmit::ReadmitAdapter;
 use crate::remediations::failover::PowerProofs;
+use crate::remediations::rejoin::ReadmitAdapter;
 use crate::remediations::restart::judge::JudgedRestart;
 
 /// An agent's adapters, by the kinds they execute.
@@ -192,18 +192,15 @@ impl Adapters {
         self
     }
 
-    /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.
+    /// Adds the gate's `readmit` for `member`. It also rejoins, if the system of a table can join.
     #[must_use]
     pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {
-        let joiner = self.by_kind.values().find_map(|listed| {
-            Some((
-                listed.table.as_ref()?.parse().ok()?,
-                listed.adapter.roles().cluster?.joiner(gate)?,
-            ))
+        let rejoin = self.by_kind.values().find_map(|listed| {
+            let table = listed.table.as_ref()?.parse().ok()?;
+            listed.adapter.roles().cluster?.rejoin(table, gate.clone())
         });
-        let mut readmit = ReadmitAdapter::new(member, gate.clone());
-        readmit.joiner = joiner;
-        Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+        let readmit = rejoin.unwrap_or_else(|| Arc::new(ReadmitAdapter::new(member, gate.clone())));
+        Self { place: gate.words(), ..self }.with(readmit)
     }
 
     /// Returns the member's backups, if `[adapter.data]` names a store.

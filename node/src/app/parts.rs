@@ -181,7 +181,7 @@ mod tests {
 
     use super::*;
     use crate::host::GateConfig;
-    use crate::remediations::declare::readmit::ReadmitAdapter;
+    use crate::remediations::rejoin::ReadmitAdapter;
 
     #[test]
     fn a_member_is_held_only_where_its_agent_stops_it_and_probes_it() {

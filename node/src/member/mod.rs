@@ -8,6 +8,7 @@ pub(crate) mod copies;
 pub(crate) mod crc;
 pub(crate) mod footprint;
 pub(crate) mod forensic;
+pub(crate) mod membership;
 pub(crate) mod programs;
 pub(crate) mod replace;
 pub(crate) mod service;

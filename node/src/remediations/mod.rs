@@ -8,5 +8,6 @@ pub(crate) mod failover;
 pub(crate) mod host_care;
 pub(crate) mod modes;
 pub(crate) mod named;
+pub(crate) mod rejoin;
 pub(crate) mod restart;
 pub(crate) mod table;

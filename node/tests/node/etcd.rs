@@ -640,12 +640,12 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
     let supervisor = Some(Supervisor::new(process, "c/n1"));
     let adapter = EtcdAdapter::new("n1", config, supervisor, Permits::default());
     let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
-    let joiner = adapter
+    let rejoin = adapter
         .expect("an adapter")
         .roles()
         .cluster
         .expect("its cluster")
-        .joiner(&gate)
+        .rejoin("etcd".parse().expect("a name"), gate)
         .expect("it joins");
     let action = action_with(Kind::Readmit, "member:n1", &["method join"]);
     let held =
@@ -656,7 +656,7 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
         witness: quorate_node::action::witness::Witness::default(),
         preconditions: vec![held],
     };
-    joiner.clean_up(&prepared).await;
+    rejoin.clean_up(&prepared).await;
     files.map(|(name, _)| data.join(name).exists())
 }
 

@@ -18,7 +18,6 @@
 pub(crate) mod checks;
 pub(crate) mod lineage;
 pub(crate) mod old_data;
-pub(crate) mod readmit;
 pub(crate) mod rehearsal;
 mod steps;
 pub(crate) mod survivor;

@@ -1,5 +1,5 @@
 //! The `etcd` adapter: `declare-dead` by `force-new-cluster` or `restore`, `add-member`, `remove-member` and
-//! `transfer-leader`, for etcd 3.4 to 3.6. The gate's `readmit` passes a rejoin on to [`join`].
+//! `transfer-leader`, for etcd 3.4 to 3.6. [`join`] has the primitives of a rejoin.
 //!
 //! Witness: revision, number of keys, their hash at that revision, members, leader, term; never the
 //! cluster id, which two survivors share. etcd's reply is never the verdict: members and keys are
@@ -57,7 +57,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::id::{AdapterName, MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
@@ -81,6 +81,7 @@ use crate::member::service::Service;
 use crate::remediations::data::{Progress, Repository};
 use crate::remediations::declare::lineage::Lineage;
 use crate::remediations::declare::system::{Liveness, Occasion};
+use crate::remediations::rejoin::Rejoin;
 use crate::transport::Access;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -482,7 +483,8 @@ impl ClusterView for EtcdAdapter {
         Some(Arc::new(self.clone()))
     }
 
-    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
+    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
+        let (member, lineage) = (self.member.clone(), self.lineage.clone());
+        Some(Rejoin { table, member, gate, lineage, system: Box::new(self.clone()) }.adapter())
     }
 }

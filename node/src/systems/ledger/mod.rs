@@ -31,12 +31,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{AdapterName, ProposalId};
 use quorate_attest::remediation::Kind;
 
 use self::cluster::{Cluster, Node, Vault, ask};
 pub(crate) use self::config::build;
 use self::declare::Declare;
+use self::declare::join::JoiningLedger;
 use self::judge::{diverged, done, floor, lost, stopped_first};
 use self::preflight::check_catch_up;
 use self::recover::{Copier, differs};
@@ -52,6 +53,8 @@ use crate::member::service::Service;
 use crate::member::text::list;
 use crate::member::wait::Wait;
 use crate::observe::own_ids::OwnIds;
+use crate::remediations::declare::lineage::Lineage;
+use crate::remediations::rejoin::Rejoin;
 
 const NODE_ID: &str = "the node's id, as reported by GetNodeInfo";
 const EACH_ID: &str =
@@ -80,9 +83,6 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 };
 
 const POLL: Duration = Duration::from_millis(200);
-/// The longest undo of a failed join on a starved host: three surveys of 16 s, 30 s for the removal, and
-/// two kills of 20 s.
-const UNDO_JOIN_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]
 struct LedgerAdapter {
@@ -325,20 +325,10 @@ impl Adapter for LedgerAdapter {
         }
     }
 
-    /// Declarations and joins are this agent's own work; everything else a node does when it is asked, and it
+    /// A declaration is this agent's own work; everything else a node does when it is asked, and it
     /// recovers a vault for as long as that takes.
     fn goes_on(&self, kind: Kind) -> bool {
-        !matches!(kind, Kind::DeclareDead | Kind::Readmit)
-    }
-
-    fn device_time(&self, action: &Action) -> Duration {
-        if action.kind == Kind::Readmit { UNDO_JOIN_MAX } else { Duration::ZERO }
-    }
-
-    async fn clean_up(&self, prepared: &Prepared) {
-        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
-            self.clean_up_join(declare, prepared).await;
-        }
+        kind != Kind::DeclareDead
     }
 
     async fn preflight(
@@ -370,9 +360,6 @@ impl Adapter for LedgerAdapter {
                 .await
                 .map(check_catch_up);
         }
-        if let (Kind::Readmit, Some(declare)) = (action.kind, &self.declare) {
-            return self.before_join(declare, action, plan, deadline).await.map(check_catch_up);
-        }
         let wanted = wanted(action)?;
         if !self.nodes.iter().any(|node| node.member == member(action)) {
             return Err(action.refuse_target("no such node is configured"));
@@ -390,9 +377,6 @@ impl Adapter for LedgerAdapter {
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.carry_out(declare, prepared, order).await;
-        }
-        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
-            return self.join(declare, prepared, order).await;
         }
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
@@ -417,9 +401,6 @@ impl Adapter for LedgerAdapter {
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.verify_declaration(declare, prepared, deadline).await;
-        }
-        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
-            return self.verify_join(declare, prepared, deadline).await;
         }
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
@@ -478,7 +459,9 @@ impl ClusterView for LedgerAdapter {
         Some(Arc::new(self.clone()))
     }
 
-    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        self.declare.as_ref().map(|_| Arc::new(self.clone()) as Arc<dyn Adapter>)
+    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
+        let system = JoiningLedger(self.clone(), self.declare.clone()?);
+        let (member, lineage) = (self.member.clone(), Lineage::default());
+        Some(Rejoin { table, member, gate, lineage, system: Box::new(system) }.adapter())
     }
 }

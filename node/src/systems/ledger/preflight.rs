@@ -11,7 +11,7 @@ use crate::action::{Measure, Precondition, Preflight, Prepared, Witness};
 /// The most blocks that version A was seen to catch up on. It crashed at 30.
 const CATCH_UP_MAX: u64 = 20;
 /// A start, an election, a membership change and the verification.
-const ESTIMATE: Duration = Duration::from_secs(30);
+pub(super) const ESTIMATE: Duration = Duration::from_secs(30);
 
 /// The way on for a ledger that cannot get a new node.
 pub(super) const EXPORT: &str =
@@ -31,18 +31,18 @@ pub(super) fn too_long_for_new_node(witness: &Witness) -> Option<String> {
     })
 }
 
-/// Adds a failed condition to an action whose new node would crash.
+/// Returns a failed condition if a new node would crash.
+pub(super) fn cannot_catch_up(witness: &Witness) -> Option<Precondition> {
+    let why = too_long_for_new_node(witness)?;
+    Some(Precondition::check("catch-up", false, format!("{why}; {EXPORT}")))
+}
+
+/// Adds that condition to an action with a new node.
 pub(super) fn check_catch_up(mut prepared: Prepared) -> Prepared {
     let action = &prepared.action;
     let is_reseat = action.kind == Kind::DeclareDead && action.param("method") == Some("reseat");
-    if (is_reseat || matches!(action.kind, Kind::AddMember | Kind::Readmit))
-        && let Some(why) = too_long_for_new_node(&prepared.witness)
-    {
-        prepared.preconditions.push(Precondition::check(
-            "catch-up",
-            false,
-            format!("{why}; {EXPORT}"),
-        ));
+    if is_reseat || action.kind == Kind::AddMember {
+        prepared.preconditions.extend(cannot_catch_up(&prepared.witness));
     }
     prepared
 }

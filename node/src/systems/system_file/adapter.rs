@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::id::{AdapterName, MemberId, ProposalId};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
@@ -19,7 +19,6 @@ use super::disk::Disk;
 use super::file_watch::FileWatch;
 use super::flush::Flushes;
 use super::installation::{ASK, Installation, SystemTable};
-use super::join::Joiner;
 use super::placeholder::Values;
 use super::script::Script;
 use super::session::KeptClient;
@@ -43,6 +42,7 @@ use crate::probe::Probe;
 use crate::profile::HostPort;
 use crate::remediations::declare::lineage::Lineage;
 use crate::remediations::declare::system::Occasion;
+use crate::remediations::rejoin::Rejoin;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
@@ -311,7 +311,8 @@ impl ClusterView for FileAdapter {
         Some(Arc::new(self.clone()))
     }
 
-    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        Some(Arc::new(Joiner(self.clone())))
+    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
+        let (member, lineage) = (self.here.member.to_string(), self.lineage.clone());
+        Some(Rejoin { table, member, gate, lineage, system: Box::new(self.clone()) }.adapter())
     }
 }

@@ -8,7 +8,7 @@ use quorate_attest::reading::Role;
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
-use quorate_node::action::{Action, Adapter, MeasuredEffect, Permits};
+use quorate_node::action::{Action, Adapter, ConditionResult, MeasuredEffect, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, HeldBack};
@@ -42,12 +42,15 @@ fn rejoin(dead: &DeadCluster) -> (Arc<dyn Adapter>, Action) {
     let directory = format!("directory {}", dead.third.data.display());
     let params = [&directory, "host host-7", "member n3", "method join"];
     let adapter = dead.beside("n3", &Permits::default(), "");
-    let joiner = adapter
-        .roles()
-        .cluster
-        .expect("its cluster")
-        .joiner(&GateConfig::default())
-        .expect("it joins");
+    let gate = GateConfig {
+        directory: Some(dead.third.data.clone()),
+        identity_files: vec!["node_id".into()],
+        host: Some("host-7".into()),
+    };
+    // The plans of these tests name this table.
+    let table = "process".parse().expect("a name");
+    let cluster = adapter.roles().cluster.expect("its cluster");
+    let joiner = cluster.rejoin(table, gate).expect("it joins");
     (joiner, action_with(Kind::Readmit, "member:n3", &params))
 }
 
@@ -80,7 +83,9 @@ async fn one_survivor_grows_to_three_nodes_and_a_lost_one_is_replaced() {
         assert_eq!(verdict.after.get("members:n1"), &Measure::Value(format!("1 2 {id}")));
         let held = dead.world.lock().await.entities[&id.parse::<u64>().expect("a number")].clone();
         assert_eq!(held[&((1, 10), "order/7".to_owned())], b"paid");
-        assert_eq!(unmet(&prepared(&*joiner, &action).await), "not-running");
+        let again = prepared(&*joiner, &action).await.preconditions;
+        let idle = again.iter().find(|it| it.name == "not-running").expect("a check");
+        assert_eq!(idle.held, ConditionResult::No);
         ids.push(id);
         // The host is lost while its id is still a member.
         let running = dead.third.supervisor.find().expect("it runs");
@@ -159,11 +164,18 @@ async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     let dead = two_nodes().await;
     let (joiner, action) = rejoin(&dead);
     let before = prepared(&*joiner, &action).await;
-    add_blocks(&dead, 30).await;
-    assert_eq!(unmet(&prepared(&*joiner, &action).await), "catch-up");
-    let obstacle = joiner.roles().reader.expect("a reader").start_obstacle(SOON).await;
-    assert_eq!(obstacle.expect("an obstacle").cause.as_str(), "cannot-rejoin");
-    let done = joiner.execute(&before, &order(Duration::from_secs(12))).await;
+    // The node's start waits, so that the log can grow after the last check.
+    let program = dead.third.data.with_file_name("ledger");
+    let script = std::fs::read_to_string(&program).expect("its program");
+    let script = script.replacen('\n', "\nuntil [ -e \"$0.go\" ]; do sleep 0.05; done\n", 1);
+    quorate_harness::process::write_executable(&program, &script);
+    let grow = async {
+        eventually("it is started", || dead.third.supervisor.find().is_some()).await;
+        add_blocks(&dead, 30).await;
+        std::fs::write(program.with_extension("go"), "").expect("a file");
+    };
+    let short = order(Duration::from_secs(12));
+    let (done, ()) = tokio::join!(joiner.execute(&before, &short), grow);
     assert_eq!(done.answer, Answer::Failed, "{done:?}");
     assert!(done.detail.contains("crashes") && done.detail.contains("undone"), "{done:?}");
     // The executor grants this time beyond the deadline, so that it does not cut off a slow undo.
@@ -172,6 +184,12 @@ async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     assert_eq!(verdict.after.get("members:n1"), &Measure::Value("1 2".into()));
     assert!(!dead.third.data.join("raft.db").exists());
+
+    assert_eq!(unmet(&prepared(&*joiner, &action).await), "catch-up");
+    assert_eq!(joiner.execute(&before, &short).await.answer, Answer::RefusedPrecondition);
+    let ledger = dead.beside("n3", &Permits::default(), "");
+    let obstacle = ledger.roles().reader.expect("a reader").start_obstacle(SOON).await;
+    assert_eq!(obstacle.expect("an obstacle").cause.as_str(), "cannot-rejoin");
 }
 
 /// The agent crashed between its claim and the first step of the join.

@@ -8,17 +8,17 @@ use quorate_proto::shell;
 use super::super::client::{CallFailed, Contact};
 use super::super::member::other_learner;
 use super::super::peer_url::{cure, misnamed};
-use super::super::roster::{ASK, is_at};
+use super::super::roster::is_at;
 use super::super::trouble::Alarm;
-use super::Joiner;
+use super::Joining;
 use super::cluster::Cluster;
 use super::site::Site;
 use super::version::too_old;
-use crate::action::{Action, ConditionResult, Precondition, Preflight};
+use crate::action::{Precondition, Preflight};
+use crate::host::GateConfig;
 use crate::host::disk_identity::{entries, resolved};
-use crate::host::{GateConfig, Place};
 use crate::member::forensic;
-use crate::remediations::declare::readmit::place_conditions;
+use crate::member::membership::{OldData, Survey};
 
 const NO_OTHER_LEARNER: &str = "no-other-learner";
 /// The usual duration of a join without its transfer, including etcd's health interval.
@@ -27,47 +27,27 @@ const USUAL: Duration = Duration::from_secs(15);
 /// The two log segments that etcd allocates at its start.
 const LOG_BYTES: u64 = 128_000_000;
 
-#[derive(Debug)]
-pub(super) struct JoinChecks<'a> {
-    pub(super) conditions: Vec<Precondition>,
-    pub(super) cluster: Cluster,
-    /// Absent only if a condition fails.
-    pub(super) site: Option<Site<'a>>,
-    /// The member's old entries, which the join removes.
-    pub(super) stale: Vec<Member>,
-    /// The voters that this host does not reach at their peer URLs, each with the next step. They are no
-    /// precondition, because etcd may run in another network than its agent.
-    pub(super) unreachable: Vec<String>,
-}
-
 /// Builds a condition that holds unless there is an `obstacle`.
 fn unless(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
     Precondition::check(name, obstacle.is_none(), obstacle.as_deref().unwrap_or(holds))
 }
 
-impl Joiner {
-    /// Measures all preconditions. `each` limits one call.
-    pub(super) async fn check(&self, action: &Action, each: Duration) -> JoinChecks<'_> {
-        let each = each.max(ASK);
-        let (site, cluster, own) =
-            tokio::join!(self.site(action), self.survey(each), self.etcd.own.status(each));
-        let is_empty = match (Place::look(&self.gate), &site) {
-            (Ok(place), Ok(site)) => site.is_vacant(&place).await,
-            (place, _) => place.and_then(|place| Ok(place.data()?.is_empty())),
-        };
-        let mut conditions = place_conditions(&self.gate, action, |_| is_empty);
-        let obstacle = site.as_ref().err().cloned();
-        conditions.push(unless("gated-start", "the gate can make etcd join", obstacle));
-        let site = site.ok();
-        let mut stale = Vec::new();
-        if let Some(site) = &site {
+impl Joining<'_> {
+    /// `each` limits one call.
+    pub(super) async fn check(&self, each: Duration) -> Survey {
+        let (cluster, own) = tokio::join!(self.cluster(each), self.etcd.own.status(each));
+        let obstacle = self.site().err();
+        let mut conditions = vec![unless("gated-start", "the gate can make etcd join", obstacle)];
+        let (mut stale, mut is_vacant) = (Vec::new(), None);
+        if let Ok(site) = &self.site {
+            is_vacant = Some(site.is_vacant(&self.gate).await);
             conditions.extend(old_log(site));
             let (file, urls) = (site.certificate.clone(), site.peer_urls.clone());
             let read = quorate_platform::blocking::run(move || misnamed(&file?, &urls));
             let wrong = read.await.ok().flatten();
             conditions.extend(wrong.map(|why| unless("peer-certificate", "", Some(why))));
             if let Some(program) = &site.program {
-                let obstacle = too_old(program, &cluster, each).await;
+                let obstacle = too_old(program, cluster, each).await;
                 conditions.extend(obstacle.map(|why| unless("etcd-version", "", Some(why))));
             }
             let answers = !matches!(
@@ -77,19 +57,30 @@ impl Joiner {
             conditions.push(self.member_down(site, answers).await);
             let is_own = |it: &&Member| it.name == self.etcd.member || is_at(it, &site.peer_urls);
             stale.extend(cluster.members().iter().filter(is_own).cloned());
-            conditions.extend(self.cluster_conditions(&cluster, &stale));
+            conditions.extend(self.cluster_conditions(cluster, &stale));
         }
-        if cluster.living.is_empty() {
-            // The data here may be the only copy.
-            let full =
-                |it: &&mut Precondition| it.name == "contents" && it.held == ConditionResult::No;
-            for condition in conditions.iter_mut().filter(full) {
-                "it is not empty; keep its data while no member has a leader"
-                    .clone_into(&mut condition.fact);
-            }
+        // Another learner is usually the rejoin ahead of this one.
+        let (waits, conditions): (Vec<_>, Vec<_>) =
+            conditions.into_iter().partition(|one| one.name == NO_OTHER_LEARNER && !one.holds());
+        let removed =
+            |member: &Member| format!("the old entry {:x} is removed from etcd", member.id);
+        let preflight = Preflight {
+            warnings: stale.iter().map(removed).collect(),
+            estimate: Some(USUAL + cluster.transfer_time()),
+            needed_bytes: Some(cluster.size().saturating_add(LOG_BYTES)),
+            free_bytes: free_bytes(&self.gate),
+            ..Preflight::new(conditions)
+        };
+        // These are no precondition, because etcd may run in another network than its agent.
+        let doubts = cluster.unreachable().await;
+        Survey {
+            donor: cluster.living.first().map(|first| first.name.clone()),
+            old_ids: stale.iter().map(|member| member.id).collect(),
+            waits,
+            doubts,
+            transfer: cluster.transfer_time(),
+            ..Survey::new(preflight, cluster.witness(), OldData::Refused { is_vacant })
         }
-        let unreachable = cluster.unreachable().await;
-        JoinChecks { conditions, cluster, site, stale, unreachable }
     }
 
     async fn member_down(&self, site: &Site<'_>, answers: bool) -> Precondition {
@@ -181,26 +172,6 @@ fn old_log(site: &Site<'_>) -> Option<Precondition> {
         Err(error) => format!("cannot read {wal}: {error}; give the agent's user access to it"),
     };
     Some(unless("contents", "", Some(obstacle)))
-}
-
-impl JoinChecks<'_> {
-    pub(super) fn preflight(self, gate: &GateConfig) -> Preflight {
-        // Another learner is usually the rejoin ahead of this one, which ends before this one starts.
-        let (waits, conditions): (Vec<_>, Vec<_>) = self
-            .conditions
-            .into_iter()
-            .partition(|one| one.name == NO_OTHER_LEARNER && !one.holds());
-        let mut preflight = Preflight::new(conditions);
-        preflight.warnings.extend(waits.into_iter().map(|one| one.fact));
-        let removed =
-            |member: &Member| format!("the old entry {:x} is removed from etcd", member.id);
-        preflight.warnings.extend(self.stale.iter().map(removed));
-        preflight.warnings.extend(self.unreachable);
-        preflight.estimate = Some(USUAL + self.cluster.transfer_time());
-        preflight.needed_bytes = Some(self.cluster.size().saturating_add(LOG_BYTES));
-        preflight.free_bytes = free_bytes(gate);
-        preflight
-    }
 }
 
 /// Returns the free space of the volume on which the data directory lies, or will.

@@ -10,7 +10,6 @@ use super::super::EtcdAdapter;
 use super::super::client::CallFailed;
 use super::super::peer_url::closed;
 use super::super::roster::Roster;
-use super::Joiner;
 use crate::action::{Measure, Witness};
 use crate::host::join::join_all;
 
@@ -88,15 +87,11 @@ impl Cluster {
             .with("leader", Measure::Value(format!("{:x}", first.status.leader)))
             .with("members", Measure::Value(members.join(" ")))
     }
-}
 
-impl Joiner {
     /// Asks all peers at once. `each` limits one call, and each peer gets two.
-    pub(super) async fn survey(&self, each: Duration) -> Cluster {
+    pub(super) async fn ask(etcd: &EtcdAdapter, each: Duration) -> Self {
         let mut asked = JoinSet::new();
-        for (name, client) in
-            self.etcd.peers().into_iter().filter(|(name, _)| *name != self.etcd.member)
-        {
+        for (name, client) in etcd.peers().into_iter().filter(|(name, _)| *name != etcd.member) {
             asked.spawn(async move {
                 let text = |failure: CallFailed| failure.to_string();
                 let living = async {
@@ -113,7 +108,7 @@ impl Joiner {
                 living.map_err(|why| (name, why))
             });
         }
-        let mut cluster = Cluster::default();
+        let mut cluster = Self::default();
         while let Some(answer) = asked.join_next().await {
             match answer {
                 Ok(Ok(living)) => cluster.living.push(living),

@@ -1,18 +1,15 @@
 //! This host's side of a join: how the member is started, and the directories that it fills.
 
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use super::super::EtcdAdapter;
 use super::super::join_only::{JoinFile, Storage, joining};
 use super::super::peer_url::{self, ADVERTISED};
 use super::super::settings::EtcdSettings;
 use super::super::store::Store;
-use super::Joiner;
-use crate::action::Action;
-use crate::host::Place;
 use crate::host::disk_identity::{entries, resolved};
-use crate::member::forensic::REFUTED;
+use crate::host::{GateConfig, Place};
 use crate::member::service::{MANAGERS, Service};
 
 /// The member's start settings, checked to allow a join.
@@ -29,14 +26,18 @@ pub(super) struct Site<'a> {
     pub(super) storage: Storage,
 }
 
-impl Joiner {
+impl<'a> Site<'a> {
     /// Reads the start settings, and checks that the gate can make them join.
-    pub(super) async fn site(&self, action: &Action) -> Result<Site<'_>, String> {
-        let member = &self.etcd.member;
-        let service = self.etcd.service.as_ref();
+    pub(super) async fn read(
+        etcd: &'a EtcdAdapter,
+        gate: &GateConfig,
+        peer_url: Option<&str>,
+    ) -> Result<Self, String> {
+        let member = &etcd.member;
+        let service = etcd.service.as_ref();
         let service =
             service.ok_or_else(|| format!("the agent cannot start etcd; configure {MANAGERS}"))?;
-        let directory = resolved(self.gate.directory.as_ref().ok_or("set [gate] directory")?);
+        let directory = resolved(gate.directory.as_ref().ok_or("set [gate] directory")?);
         let setting = service.command_setting();
         let launch = service.command().await?.behind_gate();
         let launch = launch.filter(|launch| launch.etcd_program().is_some()).ok_or_else(|| {
@@ -59,7 +60,7 @@ impl Joiner {
         {
             return Err(format!("the gate refuses {place}; remove it"));
         }
-        let urls = match (settings.get(ADVERTISED), action.param("peer-url")) {
+        let urls = match (settings.get(ADVERTISED), peer_url) {
             // A learner with a mistyped URL can catch up over its outgoing connections alone.
             (Some(urls), Some(voted)) if urls != voted => {
                 return Err(format!("{ADVERTISED} is {urls}, not {voted}; leave out peer-url"));
@@ -81,11 +82,9 @@ impl Joiner {
         let program =
             launch.etcd_program().filter(|it| is_direct(it) && !service.is_started_elsewhere());
         let program = program.and_then(|program| launch.find(&program));
-        Ok(Site { service, program, peer_urls, certificate, directory, storage })
+        Ok(Self { service, program, peer_urls, certificate, directory, storage })
     }
-}
 
-impl Site<'_> {
     pub(super) fn join_file(&self) -> JoinFile {
         JoinFile::of(&self.directory)
     }
@@ -96,8 +95,8 @@ impl Site<'_> {
     }
 
     /// Checks whether the directory holds nothing that a join must not delete.
-    pub(super) async fn is_vacant(&self, place: &Place) -> io::Result<bool> {
-        let data = place.data()?;
+    pub(super) async fn is_vacant(&self, gate: &GateConfig) -> io::Result<bool> {
+        let data = Place::look(gate)?.data()?;
         if data.is_empty() || self.is_unfinished() {
             return Ok(true);
         }
@@ -113,26 +112,12 @@ impl Site<'_> {
         Ok(is_bare && Store::new(&self.directory).summary().await.is_ok_and(|it| it.revision <= 1))
     }
 
-    /// Empties the log's directory and the data directory. Quorate's files go last, so that an
-    /// interrupted wipe is still known as an unfinished join.
-    pub(super) fn wipe(&self) -> io::Result<()> {
-        empty(&self.storage.wal)?;
-        empty(&self.directory)
+    /// Checks whether the join may have come as far as asking for the promotion.
+    pub(super) fn may_be_voter(&self) -> bool {
+        !self.is_unfinished() && self.storage.has_log().unwrap_or(true)
     }
-}
 
-fn empty(directory: &Path) -> io::Result<()> {
-    let mut names = entries(directory)?;
-    // The data that a rollback replaced may hold the only copy of some writes.
-    names.retain(|name| !name.as_encoded_bytes().starts_with(REFUTED.as_bytes()));
-    names.sort_by_key(|name| name.as_encoded_bytes().starts_with(b".quorate-"));
-    for name in names {
-        let path = directory.join(name);
-        if path.symlink_metadata()?.is_dir() {
-            fs::remove_dir_all(&path)?;
-        } else {
-            fs::remove_file(&path)?;
-        }
+    pub(super) fn failed(&self, error: &io::Error) -> String {
+        format!("cannot write to {}: {error}", self.directory.display())
     }
-    Ok(())
 }

@@ -11,7 +11,7 @@ use super::measure::NodeSurvey;
 use crate::action::{Action, ConditionResult, Precondition};
 use crate::host::join::join_all;
 use crate::member::text::list;
-use crate::remediations::declare::readmit::place_conditions;
+use crate::remediations::rejoin::place::empty_place_conditions;
 
 impl LedgerAdapter {
     /// Everything that can be seen from here. `silent` are those who must not answer now: at first
@@ -189,12 +189,15 @@ impl Declare {
 
     /// Checks that `action` names this host and this empty directory, and that nothing runs here.
     pub(super) fn place_is(&self, action: &Action) -> Vec<Precondition> {
+        [self.can_start(), empty_place_conditions(&self.place, action)].concat()
+    }
+
+    /// Checks that nothing runs here, and that a start would join with the gate's directory.
+    pub(super) fn can_start(&self) -> Vec<Precondition> {
         let idle = self.supervisor.find().is_none();
         let fact = if idle { "no process" } else { "the member's process runs; stop it" };
         let mut conditions =
             vec![Precondition::check("not-running", idle, fact), self.only_joins()];
-        conditions
-            .extend(place_conditions(&self.place, action, |place| Ok(place.data()?.is_empty())));
         if self.place.directory.as_ref() != Some(&self.copies.data_dir) {
             let fact = "set [gate] directory and declare.data_dir to the same path".to_owned();
             conditions.push(Precondition::check("directory", false, fact));

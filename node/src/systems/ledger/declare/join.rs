@@ -1,61 +1,88 @@
-//! Rejoining: an empty node takes the place of a lost one, under a new node id.
+//! A ledger's primitives for a rejoin: an empty node takes the place of a lost one.
 //!
-//! ```text
-//! LeaveCluster of the old id ─► mark the directory ─► start ─► JoinCluster of the new id
-//!     ─► the leader's data, and a new write readable here
-//! ```
-//! A new id, because an empty voter under the old one would have forgotten its votes. A join that
-//! fails takes the new id out again, stops the node and empties its directory.
+//! It gets a new node id, because an empty voter under the old one would have forgotten its votes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
+use async_trait::async_trait;
 use quorate_attest::shell;
 use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
-use super::super::cluster::{Cluster, Node, NodeStatus, Vault, Version};
+use super::super::cluster::{Cluster, NodeStatus, Vault, Version};
 use super::super::judge::{floor, lost};
+use super::super::preflight::{ESTIMATE, cannot_catch_up};
 use super::super::replica::Comparison;
 use super::survivor::until;
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::action::{
-    Action, Execution, Interruption, Measure, MeasuredEffect, Order, Plan, Precondition,
-    PrepareRefused, Prepared, Witness,
+use crate::action::{Precondition, Preflight, Prepared, Witness};
+use crate::host::GateConfig;
+use crate::member::membership::{
+    Entry, JoinStyle, Joins, Membership, OldData, Promotion, Standing, Step, Survey,
 };
-use crate::host::patience;
+use crate::member::service::Service;
 use crate::member::wait::Wait;
-use crate::remediations::declare::readmit::{has_opened_gate, open_gate, with_marker};
 
-/// The witness's name for the id that the member had before.
-const OLD_ID: &str = "old-id";
-/// The part of the deadline that is kept for cleaning up.
-const CLEAN_UP: Duration = Duration::from_secs(15);
+/// The longest undo of a failed join on a starved host: three surveys of 16 s, 40 s for the removal, and
+/// two kills of 20 s.
+const UNDO_MAX: Duration = Duration::from_secs(130);
 
-impl LedgerAdapter {
-    fn own_node(&self) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.member == self.member)
+/// A ledger with the table `declare`, which a rejoin needs.
+#[derive(Debug)]
+pub(in super::super) struct JoiningLedger(
+    pub(in super::super) LedgerAdapter,
+    pub(in super::super) Arc<Declare>,
+);
+
+struct Joining<'a> {
+    ledger: &'a LedgerAdapter,
+    declare: &'a Declare,
+    comparison: Comparison,
+}
+
+#[async_trait]
+impl Joins for JoiningLedger {
+    fn style(&self) -> JoinStyle {
+        let (undo, patience) = (UNDO_MAX, self.0.verify);
+        JoinStyle { promotion: Promotion::BeforeCatchUp, copies: false, undo, patience }
     }
 
+    async fn membership(&self, _: &GateConfig, _: Option<&str>) -> Box<dyn Membership + '_> {
+        let Self(ledger, declare) = self;
+        Box::new(Joining { ledger, declare, comparison: Comparison::new(ledger.caller) })
+    }
+}
+
+impl Joining<'_> {
     /// Finds the id under which the leader lists this member's address.
     fn listed_id(&self, now: &Cluster<'_>) -> Option<u64> {
-        now.leader()?.1.id_at(&self.own_node()?.address())
+        let own = self.ledger.nodes.iter().find(|node| node.member == self.ledger.member)?;
+        now.leader()?.1.id_at(&own.address())
     }
 
-    async fn join_conditions(
-        &self,
-        declare: &Declare,
-        action: &Action,
-        now: &Cluster<'_>,
-    ) -> Vec<Precondition> {
-        let mut conditions = declare.place_is(action);
-        conditions.push(self.silent(&self.member, ASK).await);
+    /// Returns the id of the node on this host.
+    fn own_id(&self, now: &Cluster<'_>) -> Option<u64> {
+        self.declare.id_on_disk().or(self.listed_id(now))
+    }
+
+    /// Returns whether the leader lists the new node as a voter, if there is a leader.
+    fn is_voter(&self, now: &Cluster<'_>) -> Option<bool> {
+        let (_, led) = now.leader()?;
+        let id = now.of(&self.ledger.member).map(|(_, says)| says.id).or(self.own_id(now));
+        Some(id.is_some_and(|id| led.members.get(&id) == Some(&true)))
+    }
+
+    async fn conditions(&self, now: &Cluster<'_>) -> Vec<Precondition> {
+        let (ledger, declare) = (self.ledger, self.declare);
+        let mut conditions = declare.can_start();
+        conditions.push(ledger.silent(&ledger.member, ASK).await);
         conditions.push(now.leader_known());
         let Some((leader, says)) = now.leader() else { return conditions };
         let old = self.listed_id(now);
         let known = match old {
             Some(id) => now.live().all(|(_, says)| says.id != id),
-            None => says.members.len() < self.nodes.len(),
+            None => says.members.len() < ledger.nodes.len(),
         };
         let fact = match (known, old) {
             (true, Some(id)) => format!("{id} leaves first"),
@@ -73,161 +100,102 @@ impl LedgerAdapter {
         conditions.push(super::conditions::has_data(&leader.member, says));
         conditions
     }
+}
 
-    pub(in super::super) async fn before_join(
-        &self,
-        declare: &Declare,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let now = self.ask(deadline).await;
-        let preconditions = self.join_conditions(declare, action, &now).await;
-        let old = self.listed_id(&now).map(|id| Measure::Value(id.to_string()));
-        let witness = now.witness().with(OLD_ID, old.unwrap_or(Measure::Absent));
-        let witness = with_marker(witness, &declare.place);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    pub(in super::super) async fn join(
-        &self,
-        declare: &Declare,
-        prepared: &Prepared,
-        order: &Order,
-    ) -> Execution {
-        let end = Instant::now() + order.deadline - CLEAN_UP.min(order.deadline / 2);
-        let now = self.ask(ASK).await;
-        if let Err(why) =
-            Precondition::require(&self.join_conditions(declare, &prepared.action, &now).await)
-        {
-            return Execution::refused(why);
-        }
-        let joining = async {
-            if let Some(old) = self.listed_id(&now) {
-                self.take_out(old, end).await.map_err(|stuck| stuck.detail)?;
-            }
-            open_gate(&declare.place, &prepared.action, order.token)
-                .map_err(|error| error.to_string())?;
-            self.start_and_join(declare, prepared, end).await
-        };
-        let why = match order.unless_abandoned(joining).await {
-            Some(Ok(())) => return Execution::applied("it joined under a new id"),
-            Some(Err(why)) => why,
-            None => Interruption::Abandoned.to_string(),
-        };
-        match self.undo_join(declare, prepared).await {
-            Ok(()) => Execution::failed(format!("{why}; the join was undone")),
-            Err(rest) => Execution::failed(format!("{why}; {rest}")),
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Membership for Joining<'_> {
+    async fn survey(&mut self, _: Duration) -> Survey {
+        let now = self.ledger.ask(ASK).await;
+        let (mut conditions, witness) = (self.conditions(&now).await, now.witness());
+        conditions.extend(cannot_catch_up(&witness));
+        let preflight = Preflight { estimate: Some(ESTIMATE), ..Preflight::new(conditions) };
+        Survey {
+            donor: now.leader().map(|(leader, _)| leader.member.clone()),
+            old_ids: Vec::from_iter(self.listed_id(&now)),
+            ..Survey::new(preflight, witness, OldData::Refused { is_vacant: None })
         }
     }
 
-    async fn start_and_join(
-        &self,
-        declare: &Declare,
-        prepared: &Prepared,
-        end: Instant,
-    ) -> Result<(), String> {
-        let running = declare.supervisor.start().await.map_err(|error| error.to_string())?;
-        let (mut comparison, mut said) = (Comparison::new(self.caller), String::new());
+    fn service(&self) -> Result<Service, String> {
+        self.ledger.service.clone().ok_or_else(|| "configure [member_process]".to_owned())
+    }
+
+    async fn list(&mut self) -> Result<Vec<Entry>, String> {
+        let now = self.ledger.ask(ASK).await;
+        let is_learner =
+            |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
+        Ok(Vec::from_iter(self.own_id(&now).map(|id| Entry { id, votes: !is_learner(id) })))
+    }
+
+    async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
+        self.ledger.take_out(id, end).await.map_err(|stuck| {
+            let remove = shell::quorate("proposal create remove-member")
+                .argument(format_args!("member:{}", self.ledger.member))
+                .option("--param", format_args!("node-id={id}"))
+                .option("--param", "alive=yes")
+                .option("--reason", "REASON");
+            format!("{}; run `{remove}`", stuck.detail)
+        })
+    }
+
+    async fn launch(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.service()?.start().await
+    }
+
+    async fn promote(&mut self, step: Step<'_>) -> Result<(), String> {
+        let (member, end, mut said) = (&self.ledger.member, step.end, String::new());
         loop {
-            let now = self.ask(ASK).await;
+            let now = self.ledger.ask(ASK).await;
+            let own = now.of(member);
             // Version B asks to join by itself.
-            if let (Some((own, says)), Some((leader, led))) = (now.of(&self.member), now.leader())
-                && says.version == Version::A
-                && Instant::now() < end
-                && led.members.get(&says.id) != Some(&true)
+            if own.is_some_and(|(_, says)| says.version == Version::B)
+                || self.is_voter(&now) == Some(true)
             {
-                said = match leader.client.join(says.id, &own.address(), until(end, CHANGE)).await {
-                    Ok(answer) if answer.success => String::new(),
-                    Ok(answer) => format!("; JoinCluster: {}", answer.message),
-                    Err(why) => format!("; JoinCluster: {why}"),
-                };
+                return Ok(());
             }
-            let served = self.serves(&self.member, prepared, &now, &mut comparison);
-            let why = match tokio::time::timeout_at(end + ASK, served).await {
-                Ok(Ok(())) => return Ok(()),
-                Ok(Err(why)) => why,
-                Err(_) => "its data was not compared in time; raise action.execute_ms".to_owned(),
+            let why = match (own, now.leader()) {
+                (None, _) => now.silence(member),
+                (_, None) => now.leader_known().fact,
+                (Some((own, says)), Some((leader, _))) => {
+                    if Instant::now() < end {
+                        let (address, limit) = (own.address(), until(end, CHANGE));
+                        said = match leader.client.join(says.id, &address, limit).await {
+                            Ok(answer) if answer.success => String::new(),
+                            Ok(answer) => format!("; JoinCluster: {}", answer.message),
+                            Err(why) => format!("; JoinCluster: {why}"),
+                        };
+                    }
+                    format!("{member} is not a voter")
+                }
             };
-            if !declare.still(running) {
+            if !self.declare.runs() {
                 return Err("the process ended during its start; see its log".to_owned());
             }
             Wait::until(end, POLL).again_or(format!("{why}{said}")).await?;
         }
     }
 
-    /// Undoes a join that an agent's crash interrupted, unless the node has become a working member.
-    pub(in super::super) async fn clean_up_join(&self, declare: &Declare, prepared: &Prepared) {
-        if !has_opened_gate(&declare.place, prepared) {
-            return;
+    async fn standing(&mut self, before: &Prepared, _: Instant) -> Standing {
+        let ledger = self.ledger;
+        if !self.declare.runs() {
+            return Standing::Outside("the member does not run".to_owned());
         }
-        let joined =
-            self.verify_join(declare, prepared, CLEAN_UP).await.effect == Effect::Effective;
-        if !joined && let Err(why) = self.undo_join(declare, prepared).await {
-            tracing::warn!(%why, "an interrupted join was not undone");
-        }
-    }
-
-    /// Takes the new id out while the node can still vote for that, then stops the node.
-    async fn undo_join(&self, declare: &Declare, prepared: &Prepared) -> Result<(), String> {
-        let now = self.ask(ASK).await;
-        let old = prepared.witness.get(OLD_ID).value().and_then(|id| id.parse().ok());
-        let new = declare.id_on_disk().or(self.listed_id(&now)).filter(|id| Some(*id) != old);
-        let is_learner =
-            |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
-        if new.is_some_and(is_learner) {
-            // Its vote is not needed, and it must not ask to join again.
-            declare.kill().await?;
-        }
-        if let Some(id) = new {
-            // A node that is still a voter keeps running: the others may need it for their quorum.
-            let end = Instant::now() + patience::for_process(CLEAN_UP / 2, None);
-            self.take_out(id, end).await.map_err(|stuck| {
-                let remove = shell::quorate("proposal create remove-member")
-                    .argument(format_args!("member:{}", self.member))
-                    .option("--param", format_args!("node-id={id}"))
-                    .option("--param", "alive=yes")
-                    .option("--reason", "REASON");
-                format!("{}; run `{remove}`", stuck.detail)
-            })?;
-        }
-        declare.kill().await?;
-        declare.clear().map_err(|error| format!("its data directory was not emptied: {error}"))
-    }
-
-    pub(in super::super) async fn verify_join(
-        &self,
-        declare: &Declare,
-        prepared: &Prepared,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        let wait = Wait::at_most(self.verify.min(deadline), POLL);
-        let mut comparison = Comparison::new(self.caller);
-        loop {
-            let now = self.ask(ASK).await;
-            let served = match declare.runs() {
-                true => self.serves(&self.member, prepared, &now, &mut comparison).await,
-                false => Err("the member does not run".to_owned()),
-            };
-            let is_final = served.is_ok() || !declare.runs();
-            // A join has no rollback, so a loss is reported as ineffective too, with its cause.
-            let (effect, difference) = match served.and_then(|()| kept(&prepared.witness, &now)) {
-                Ok(()) => {
-                    (Effect::Effective, "it votes, holds the leader's data and takes writes".into())
+        let now = ledger.ask(ASK).await;
+        match ledger.serves(&ledger.member, before, &now, &mut self.comparison).await {
+            Ok(()) => match lost(&before.witness, None, &now) {
+                Some(loss) => Standing::Apart(loss),
+                None => {
+                    Standing::Serves("it votes, holds the leader's data and takes writes".into())
                 }
-                Err(why) if declare.runs() && now.leader().is_none() => (Effect::Inconclusive, why),
-                Err(why) => (Effect::Ineffective, why),
-            };
-            if is_final || !wait.again().await {
-                return MeasuredEffect { effect, after: now.witness(), difference };
-            }
+            },
+            Err(why) if self.is_voter(&now) == Some(false) => Standing::Outside(why),
+            Err(why) => Standing::Unknown(why),
         }
     }
-}
 
-impl Declare {
-    async fn kill(&self) -> Result<(), String> {
-        self.remains.stop_within(std::time::Duration::ZERO).await
+    async fn witness(&mut self) -> Witness {
+        self.ledger.ask(ASK).await.witness()
     }
 }
 
@@ -243,8 +211,4 @@ fn vaults_led(leader: &NodeStatus, now: &Cluster<'_>) -> Option<Precondition> {
     });
     (leader.version == Version::B)
         .then(|| Precondition::check("vaults-led", without.is_none(), fact))
-}
-
-fn kept(before: &Witness, now: &Cluster<'_>) -> Result<(), String> {
-    lost(before, None, now).map_or(Ok(()), Err)
 }

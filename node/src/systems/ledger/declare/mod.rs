@@ -34,7 +34,7 @@
 mod act;
 mod back;
 mod conditions;
-mod join;
+pub(super) mod join;
 mod measure;
 mod seat;
 mod survivor;

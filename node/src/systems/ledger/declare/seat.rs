@@ -3,7 +3,7 @@
 //! The directory is marked with its readmission while still empty, so that the gate can distinguish
 //! it from the old disk, which it refuses for ever (*dead-stays-dead*).
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
 
 use quorate_platform::file;
@@ -16,9 +16,8 @@ use super::act::{Declaration, Seat};
 use super::survivor::{left, until};
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{Action, Execution, Order, Precondition};
-use crate::host::Place;
 use crate::member::wait::Wait;
-use crate::remediations::declare::readmit::open_gate;
+use crate::remediations::rejoin::place::open_gate;
 
 impl LedgerAdapter {
     pub(super) async fn seat(
@@ -112,15 +111,6 @@ impl Declare {
     pub(super) fn id_on_disk(&self) -> Option<u64> {
         let text = file::read_text(self.copies.data_dir.join("node_id"), file::LINE_BYTES_MAX);
         text.ok()?.trim().parse().ok()
-    }
-
-    /// Deletes the files of a node that failed to join. They were all made by that join.
-    pub(super) fn clear(&self) -> io::Result<()> {
-        for name in Place::look(&self.place)?.data()? {
-            let path = self.copies.data_dir.join(name);
-            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
-        }
-        Ok(())
     }
 
     /// Puts the id into the empty directory.

@@ -1,0 +1,82 @@
+//! The preconditions of a rejoin: its place and old data, and then the system's own.
+
+use std::time::Duration;
+
+use quorate_attest::declaration::CONTENTS;
+
+use super::Rejoin;
+use super::place::{empty_place_conditions, place_conditions, seat_conditions, with_marker};
+use crate::action::{Action, ConditionResult, Measure, Precondition, Preflight, Witness};
+use crate::member::membership::{Membership, OldData, Survey};
+
+/// The witness's name for the ids that the member had before.
+const OLD_ID: &str = "old-id";
+
+/// Returns the ids that the member had when `witness` was taken.
+pub(super) fn old_ids(witness: &Witness) -> Vec<u64> {
+    let ids = witness.get(OLD_ID).value().unwrap_or_default().split(' ');
+    ids.filter_map(|id| id.parse().ok()).collect()
+}
+
+impl Survey {
+    /// Returns everything that must hold at the start.
+    pub(super) fn conditions(&self) -> Vec<Precondition> {
+        [self.preflight.preconditions.as_slice(), &self.waits].concat()
+    }
+}
+
+impl Rejoin {
+    /// Measures all preconditions. `each` limits one call.
+    pub(super) async fn check(
+        &self,
+        system: &mut dyn Membership,
+        action: &Action,
+        each: Duration,
+    ) -> Survey {
+        let mut survey = system.survey(each).await;
+        let place = match &mut survey.old_data {
+            OldData::Refused { is_vacant } => match is_vacant.take() {
+                Some(is_vacant) => place_conditions(&self.gate, action, |_| is_vacant),
+                None => empty_place_conditions(&self.gate, action),
+            },
+            OldData::SetAside { has_other_directories } => {
+                seat_conditions(&self.gate, action, *has_other_directories)
+            }
+        };
+        let conditions = &mut survey.preflight.preconditions;
+        conditions.splice(0..0, place);
+        if survey.donor.is_none() {
+            // The data here may be the only copy.
+            let full =
+                |it: &&mut Precondition| it.name == CONTENTS && it.held == ConditionResult::No;
+            for condition in conditions.iter_mut().filter(full) {
+                "it is not empty; keep its data while no member has a leader"
+                    .clone_into(&mut condition.fact);
+            }
+        }
+        survey
+    }
+
+    pub(super) async fn prepare(
+        &self,
+        action: &Action,
+        each: Duration,
+    ) -> (Witness, Vec<Precondition>) {
+        let survey = self.check(&mut *self.membership(action).await, action, each).await;
+        let conditions = survey.conditions();
+        let mut witness = with_marker(survey.witness, &self.gate);
+        if !survey.old_ids.is_empty() {
+            let ids = Vec::from_iter(survey.old_ids.iter().map(u64::to_string));
+            witness = witness.with(OLD_ID, Measure::Value(ids.join(" ")));
+        }
+        (witness, conditions)
+    }
+
+    pub(super) async fn preflight(&self, action: &Action, each: Duration) -> Preflight {
+        let Survey { mut preflight, waits, doubts, .. } =
+            self.check(&mut *self.membership(action).await, action, each).await;
+        preflight.warnings.splice(0..0, waits.into_iter().map(|wait| wait.fact));
+        preflight.warnings.extend(doubts);
+        preflight
+    }
+}

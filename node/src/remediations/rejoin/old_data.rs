@@ -1,0 +1,123 @@
+//! The data that a member has before its rejoin, and that a failed one leaves.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use quorate_attest::reading::{Fork, Reading};
+
+use super::Rejoin;
+use crate::action::Order;
+use crate::host::disk_identity::{REPLACING, entries, resolved};
+use crate::member::forensic::{REFUTED, STAGING};
+use crate::member::membership::Membership;
+use crate::reading::ended;
+
+impl Rejoin {
+    /// Stops the member, and leaves it only data with which it may join. Describes what that is.
+    pub(super) async fn make_room(
+        &self,
+        system: &mut dyn Membership,
+        order: &Order,
+    ) -> Result<String, String> {
+        let Some(copies) = system.take_data().await? else {
+            // The preconditions have found at most the remains of a failed start.
+            return self.clear(system).await.map(|()| "without data".to_owned());
+        };
+        system.service()?.stop().await?;
+        let (proposal, within) = (&order.proposal, order.deadline + order.copy);
+        let old = if self.may_keep(system).await {
+            let copy = copies.keep(proposal, within).await;
+            copy.map(|digest| format!("on its old data, with the copy {digest}"))
+        } else {
+            let aside = copies.set_aside(proposal, within).await;
+            aside.map(|aside| match aside {
+                Some(aside) => format!("without its old data, which is in {}", aside.display()),
+                None => "without data".to_owned(),
+            })
+        };
+        old.map_err(|why| format!("cannot keep the old data: {why}"))
+    }
+
+    /// Returns whether the member may start on its old data.
+    async fn may_keep(&self, system: &mut dyn Membership) -> bool {
+        let last = self.lineage.agent.readings().and_then(|readings| readings.own());
+        let Some((last, (own, cluster))) = last.zip(system.reusable_data().await) else {
+            return false;
+        };
+        is_prefix(&own, &cluster, last.decided, self.lineage.declared())
+    }
+
+    /// Kills the member and empties its directories. Quorate's files go last, so that an interrupted wipe
+    /// is still known as an unfinished join.
+    pub(super) async fn clear(&self, system: &mut dyn Membership) -> Result<(), String> {
+        system.service()?.kill().await?;
+        let own = self.gate.directory.as_deref().map(resolved);
+        for directory in system.other_directories().into_iter().chain(own) {
+            empty(&directory)
+                .map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
+        }
+        Ok(())
+    }
+}
+
+fn empty(directory: &Path) -> io::Result<()> {
+    let mut names = entries(directory)?;
+    // The data that a rollback, a restore or a wipe replaced may hold the only copy of some writes.
+    let kept = [REFUTED, STAGING, REPLACING];
+    names.retain(|name| !kept.iter().any(|it| name.as_encoded_bytes().starts_with(it.as_bytes())));
+    names.sort_by_key(|name| name.as_encoded_bytes().starts_with(b".quorate-"));
+    for name in names {
+        let path = directory.join(name);
+        if path.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(&path)?;
+        } else {
+            fs::remove_file(&path)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether `own` data has nothing that the cluster gave up. It last took part after the
+/// decision `decided`, and `declared` is the newest declaration that started a survivor.
+fn is_prefix(own: &Reading, cluster: &Reading, decided: u64, declared: Option<u64>) -> bool {
+    let numbered = |fork: &Fork| Some((ended(fork)?.1, fork.position));
+    let later: Vec<_> =
+        cluster.forks.iter().filter_map(numbered).filter(|it| it.0 > decided).collect();
+    let newest = later.iter().map(|(number, _)| *number).fold(decided, u64::max);
+    let mut limits = later.iter().map(|(_, position)| Some(*position)).chain([cluster.position]);
+    own.history == cluster.history
+        && own.position.is_some()
+        && declared.is_none_or(|number| number <= newest)
+        && limits.all(|limit| own.position <= limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn data(history: &str, position: u64, forks: &[&str]) -> Reading {
+        let mut reading = Reading::at(Some(position));
+        reading.history = history.parse().ok();
+        reading.forks = forks.iter().map(|fork| fork.parse().unwrap()).collect();
+        reading
+    }
+
+    #[test]
+    fn old_data_is_kept_only_if_no_declaration_gave_a_part_of_it_up() {
+        let cluster = data("h", 200, &["h-before-3 60", "h-before-7 150"]);
+        for (history, position, decided, declared, is_kept) in [
+            ("h", 60, 2, 7, true),
+            ("h", 61, 2, 7, false),
+            ("h", 150, 4, 7, true),
+            ("h", 151, 4, 7, false),
+            ("h", 190, 8, 7, true),
+            ("h", 201, 8, 7, false),
+            ("h", 10, 8, 9, false),
+            ("other", 10, 2, 7, false),
+        ] {
+            let found = is_prefix(&data(history, position, &[]), &cluster, decided, Some(declared));
+            assert_eq!(found, is_kept, "{history} {position} {decided} {declared}");
+        }
+    }
+}

@@ -1,0 +1,308 @@
+//! The procedure over a fake system, whose member is a process that sleeps.
+
+use std::fs;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::ProposalId;
+use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::*;
+use crate::action::{Precondition, Witness};
+use crate::host::{ProcessConfig, Supervisor};
+use crate::member::membership::{Entry, JoinStyle, OldData, Promotion, Standing, Step, Survey};
+use crate::member::service::Service;
+use crate::member::stop_check::Remains;
+
+const OLD: u64 = 1;
+const NEW: u64 = 2;
+const SHORT: Duration = Duration::from_millis(400);
+
+#[derive(Debug, Clone)]
+struct State {
+    listed: Vec<Entry>,
+    standing: Standing,
+    /// The calls that fail.
+    failing: Vec<&'static str>,
+    /// Each call, with `+` if the gate was open and `*` if the member ran.
+    calls: Vec<String>,
+}
+
+#[derive(Debug, Clone)]
+struct FakeSystem {
+    promotion: Promotion,
+    gate: GateConfig,
+    service: Service,
+    state: watch::Sender<State>,
+}
+
+impl FakeSystem {
+    fn path(&self, name: &str) -> std::path::PathBuf {
+        self.gate.directory.as_ref().unwrap().join(name)
+    }
+
+    async fn call(&self, name: &str, change: fn(&mut Vec<Entry>)) -> Result<(), String> {
+        let gate = if self.path(".quorate-identity").exists() { "+" } else { "" };
+        let runs = if self.service.is_starting_or_running().await { "*" } else { "" };
+        self.state.send_modify(|state| state.calls.push(format!("{name}{gate}{runs}")));
+        if self.state.borrow().failing.contains(&name) {
+            return Err(format!("{name} fails"));
+        }
+        self.state.send_modify(|state| change(&mut state.listed));
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Joins for FakeSystem {
+    fn style(&self) -> JoinStyle {
+        JoinStyle {
+            promotion: self.promotion,
+            copies: false,
+            undo: Duration::ZERO,
+            patience: SHORT,
+        }
+    }
+
+    async fn membership(&self, _: &GateConfig, _: Option<&str>) -> Box<dyn Membership + '_> {
+        Box::new(self.clone())
+    }
+}
+
+#[async_trait]
+impl Membership for FakeSystem {
+    async fn survey(&mut self, _: Duration) -> Survey {
+        let preflight = Preflight::new(vec![Precondition::check("has-leader", true, "n1")]);
+        let old_data = OldData::Refused { is_vacant: None };
+        let survey = Survey::new(preflight, Witness::default(), old_data);
+        Survey { donor: Some("n1".to_owned()), old_ids: vec![OLD], ..survey }
+    }
+
+    fn service(&self) -> Result<Service, String> {
+        Ok(self.service.clone())
+    }
+
+    async fn prepare(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.call("prepare", |_| {}).await
+    }
+
+    async fn list(&mut self) -> Result<Vec<Entry>, String> {
+        self.call("list", |_| {}).await?;
+        Ok(self.state.borrow().listed.clone())
+    }
+
+    async fn remove(&mut self, id: u64, _: Instant) -> Result<(), String> {
+        self.call(if id == OLD { "remove-old" } else { "remove-new" }, Vec::clear).await
+    }
+
+    async fn add(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.call("add", |listed| listed.push(Entry { id: NEW, votes: false })).await
+    }
+
+    async fn launch(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.call("launch", |_| {}).await?;
+        fs::write(self.path("log"), "entries").unwrap();
+        self.service.start().await
+    }
+
+    async fn promote(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.call("promote", |listed| listed[0].votes = true).await
+    }
+
+    async fn may_vote(&mut self) -> bool {
+        self.state.borrow().listed.contains(&Entry { id: NEW, votes: true })
+    }
+
+    async fn standing(&mut self, _: &Prepared, _: Instant) -> Standing {
+        self.state.borrow().standing.clone()
+    }
+
+    async fn witness(&mut self) -> Witness {
+        Witness::default()
+    }
+}
+
+fn readmission(directory: &std::path::Path, more: &[&str]) -> Action {
+    let named = format!("directory {}", directory.display());
+    let params = [&[named.as_str(), "host host-b", "member n2"], more].concat();
+    Action {
+        kind: Kind::Readmit,
+        target: "member:n2".parse().unwrap(),
+        params: params.iter().map(|param| param.parse().unwrap()).collect(),
+    }
+}
+
+/// A prepared rejoin of n2, which its cluster still lists as a voter.
+struct Case {
+    _base: tempfile::TempDir,
+    system: FakeSystem,
+    adapter: Arc<dyn Adapter>,
+    prepared: Prepared,
+}
+
+impl Case {
+    async fn new(promotion: Promotion, standing: Standing, failing: &[&'static str]) -> Self {
+        let base = tempfile::tempdir().unwrap();
+        let (directory, pid) = (base.path().join("n2"), base.path().join("pid"));
+        let process = format!("command = [\"/bin/sleep\", \"60\"]\npid_file = {pid:?}");
+        let process: ProcessConfig = toml::from_str(&process).unwrap();
+        let service = Remains::of_process(&Supervisor::new(process, "c/n2")).service().unwrap();
+        let action = readmission(&directory, &["method join"]);
+        let (directory, host) = (Some(directory), Some("host-b".to_owned()));
+        let gate = GateConfig { directory, host, ..GateConfig::default() };
+        let listed = vec![Entry { id: OLD, votes: true }];
+        let state = State { listed, standing, failing: failing.to_vec(), calls: Vec::new() };
+        let state = watch::Sender::new(state);
+        let system = FakeSystem { promotion, gate: gate.clone(), service, state };
+        let table: AdapterName = "fake".parse().unwrap();
+        let plan = plan_of(&table, &action);
+        let (member, lineage) = ("n2".to_owned(), Lineage::default());
+        let rejoin = Rejoin { table, member, gate, lineage, system: Box::new(system.clone()) };
+        let adapter = rejoin.adapter();
+        let prepared = adapter.prepare(&action, &plan, SHORT).await.unwrap();
+        Self { _base: base, system, adapter, prepared }
+    }
+
+    async fn execute(&self) -> Answer {
+        let order = Order {
+            proposal: ProposalId::of_text("a rejoin"),
+            token: FencingToken { incarnation: Incarnation::MIN, number: DecisionNumber::MIN },
+            deadline: SHORT,
+            copy: Duration::ZERO,
+            stop: Default::default(),
+        };
+        self.adapter.execute(&self.prepared, &order).await.answer
+    }
+
+    async fn verify(&self, standing: Standing) -> Effect {
+        self.system.state.send_modify(|state| state.standing = standing);
+        self.adapter.verify(&self.prepared, SHORT).await.effect
+    }
+
+    fn calls(&self) -> String {
+        self.system.state.borrow().calls.join(" ")
+    }
+
+    /// Returns whether the member runs and whether it has its data, and ends it.
+    async fn end(self) -> (bool, bool) {
+        let runs = self.system.service.is_starting_or_running().await;
+        self.system.service.kill().await.unwrap();
+        (runs, self.system.path("log").exists())
+    }
+}
+
+fn serves() -> Standing {
+    Standing::Serves(String::new())
+}
+
+fn unknown() -> Standing {
+    Standing::Unknown(String::new())
+}
+
+#[tokio::test]
+async fn the_cluster_changes_only_after_the_gate_has_opened() {
+    let case = Case::new(Promotion::AfterCatchUp, serves(), &[]).await;
+    assert_eq!(case.execute().await, Answer::Applied);
+    assert_eq!(case.calls(), "prepare remove-old+ add+ launch+ promote+*");
+    assert_eq!(case.execute().await, Answer::RefusedPrecondition, "it has data now");
+    assert_eq!(case.end().await, (true, true));
+}
+
+#[tokio::test]
+async fn a_failed_join_stops_a_voter_and_deletes_data_only_after_its_removal() {
+    for (failing, answer, last_calls, left) in [
+        (&["remove-old"][..], Answer::Failed, "remove-old+ list+", (false, false)),
+        (&["promote"], Answer::Failed, "list+* remove-new+", (false, false)),
+        (&["promote", "list"], Answer::Unknown, "list+*", (false, true)),
+        (&[], Answer::Failed, "list+* remove-new+*", (false, false)),
+        (&["remove-new"], Answer::Unknown, "remove-new+*", (true, true)),
+        (&["list"], Answer::Unknown, "list+*", (true, true)),
+    ] {
+        let case = Case::new(Promotion::AfterCatchUp, unknown(), failing).await;
+        assert_eq!(case.execute().await, answer, "{failing:?}");
+        assert!(case.calls().ends_with(last_calls), "{failing:?}: {}", case.calls());
+        assert_eq!(case.end().await, left, "{failing:?}");
+    }
+    let case = Case::new(Promotion::Unlisted, unknown(), &["promote"]).await;
+    assert_eq!(case.execute().await, Answer::Failed);
+    assert_eq!(case.end().await, (false, true), "nothing confirms a removal");
+}
+
+#[tokio::test]
+async fn a_member_that_may_vote_is_not_ineffective() {
+    let case = Case::new(Promotion::BeforeCatchUp, serves(), &[]).await;
+    assert_eq!(case.verify(unknown()).await, Effect::Ineffective, "it neither runs nor votes");
+    assert_eq!(case.execute().await, Answer::Applied);
+    for (standing, effect) in [
+        (serves(), Effect::Effective),
+        (unknown(), Effect::Inconclusive),
+        (Standing::Behind(String::new()), Effect::Inconclusive),
+        (Standing::Outside(String::new()), Effect::Ineffective),
+        (Standing::Apart(String::new()), Effect::Ineffective),
+    ] {
+        assert_eq!(case.verify(standing.clone()).await, effect, "{standing:?}");
+    }
+    case.system.service.kill().await.unwrap();
+    assert_eq!(case.verify(unknown()).await, Effect::Inconclusive);
+    fs::remove_file(case.system.path(".quorate-identity")).unwrap();
+    assert_eq!(case.verify(serves()).await, Effect::Inconclusive, "the directory has no marker");
+    let unmarked = Case::new(Promotion::Unlisted, serves(), &[]).await;
+    assert_eq!(unmarked.verify(serves()).await, Effect::Ineffective);
+}
+
+#[tokio::test]
+async fn an_interrupted_voter_that_does_not_serve_is_undone_only_if_it_may_lack_the_data() {
+    for (promotion, left) in [
+        (Promotion::AfterCatchUp, (true, true)),
+        (Promotion::BeforeCatchUp, (false, false)),
+        (Promotion::Unlisted, (true, true)),
+    ] {
+        let case = Case::new(promotion, serves(), &[]).await;
+        assert_eq!(case.execute().await, Answer::Applied);
+        case.system.state.send_modify(|state| state.standing = unknown());
+        case.adapter.clean_up(&case.prepared).await;
+        assert_eq!(case.end().await, left, "{promotion:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_join_keeps_the_data_that_a_rollback_or_a_wipe_replaced() {
+    let case = Case::new(Promotion::AfterCatchUp, unknown(), &["promote"]).await;
+    let kept = [".quorate-refuted-1/wal", ".quorate-restoring-1/old"];
+    let kept = kept.map(|name| case.system.path(name));
+    kept.iter().try_for_each(fs::create_dir_all).unwrap();
+    assert_eq!(case.execute().await, Answer::Failed);
+    assert!(kept.iter().all(|path| path.exists()));
+}
+
+#[tokio::test]
+async fn a_readmission_needs_the_named_host_and_empty_directory() {
+    let base = tempfile::tempdir().unwrap();
+    let directory = base.path().join("n2");
+    let adapter = |host: &str| {
+        let config = GateConfig {
+            directory: Some(directory.clone()),
+            host: Some(host.to_owned()),
+            ..GateConfig::default()
+        };
+        ReadmitAdapter::new("n2", config)
+    };
+    let action = readmission(&directory, &[]);
+    let unmet = async |adapter: &ReadmitAdapter| {
+        let plan = plan_of(&"process".parse().unwrap(), &action);
+        let prepared = adapter.prepare(&action, &plan, Duration::ZERO).await.unwrap();
+        prepared.unmet().map(|unmet| unmet.name.clone())
+    };
+    assert_eq!(unmet(&adapter("host-b")).await, None);
+    assert_eq!(unmet(&adapter("host-a")).await.as_deref(), Some("host"));
+    std::fs::create_dir(&directory).unwrap();
+    assert_eq!(unmet(&adapter("host-b")).await, None);
+    std::fs::write(directory.join("old"), "data").unwrap();
+    assert_eq!(unmet(&adapter("host-b")).await.as_deref(), Some(CONTENTS));
+    let none = ReadmitAdapter::new("n2", GateConfig::default());
+    assert!(unmet(&none).await.is_some());
+    let other = ReadmitAdapter::new("n3", GateConfig::default());
+    let plan = plan_of(&"process".parse().unwrap(), &action);
+    assert!(other.prepare(&action, &plan, Duration::ZERO).await.is_err());
+}
