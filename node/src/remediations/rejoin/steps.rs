@@ -110,6 +110,7 @@ impl Rejoin {
         }
         let mut system = self.membership(&prepared.action).await;
         let (service, style) = (system.service()?, self.system.style());
+        let mut staying = old_ids(&prepared.witness);
         match style.promotion {
             // It may still be copying the data.
             Promotion::Unlisted => return Ok(()),
@@ -120,7 +121,8 @@ impl Rejoin {
                 }
             }
             Promotion::AfterCatchUp => {
-                let is_voter = system.list().await.ok().map(|all| all.iter().any(|it| it.votes));
+                let listed = system.list().await.ok();
+                let is_voter = listed.as_ref().map(|all| all.iter().any(|it| it.votes));
                 if is_voter == Some(true) {
                     // It may have been promoted by hand while this agent was down.
                     system.note_vote()?;
@@ -131,9 +133,11 @@ impl Rejoin {
                     }
                     return Ok(());
                 }
+                // A voter that is not this member is an old entry, which the witness may not name.
+                staying.extend(listed.iter().flatten().filter(|it| it.votes).map(|it| it.id));
             }
         }
-        self.undo(&mut *system, &old_ids(&prepared.witness)).await
+        self.undo(&mut *system, &staying).await
     }
 }
 

@@ -267,6 +267,17 @@ async fn an_interrupted_voter_that_does_not_serve_is_undone_only_if_it_may_lack_
 }
 
 #[tokio::test]
+async fn an_interrupted_join_leaves_an_old_voter_that_its_witness_does_not_name() {
+    let mut case = Case::new(Promotion::AfterCatchUp, unknown(), &[]).await;
+    case.prepared.witness = Witness::default();
+    let token = FencingToken { incarnation: Incarnation::MIN, number: DecisionNumber::MIN };
+    place::open_gate(&case.system.gate, &case.prepared.action, token).unwrap();
+    case.adapter.clean_up(&case.prepared).await;
+    assert_eq!(case.calls(), "list+ list+");
+    assert!(!case.system.path(".quorate-identity").exists(), "it is undone");
+}
+
+#[tokio::test]
 async fn a_join_keeps_the_data_that_a_rollback_or_a_wipe_replaced() {
     let case = Case::new(Promotion::AfterCatchUp, unknown(), &["promote"]).await;
     let kept = [".quorate-refuted-1/wal", ".quorate-restoring-1/old"];

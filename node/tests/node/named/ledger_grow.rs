@@ -185,6 +185,8 @@ async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     assert_eq!(verdict.after.get("members:n1"), &Measure::Value("1 2".into()));
     assert!(!dead.third.data.join("raft.db").exists());
 
+    let address = ("127.0.0.1", dead.ports[2]);
+    eventually("it is gone", || std::net::TcpStream::connect(address).is_err()).await;
     assert_eq!(unmet(&prepared(&*joiner, &action).await), "catch-up");
     assert_eq!(joiner.execute(&before, &short).await.answer, Answer::RefusedPrecondition);
     let ledger = dead.beside("n3", &Permits::default(), "");
