@@ -41,6 +41,12 @@ impl pb::Preflight {
 }
 
 impl crate::pb::v1::Refusal {
+    /// Whether a cooldown is the cause.
+    #[must_use]
+    pub fn is_cooldown(&self) -> bool {
+        self.reason == crate::error_code::ErrorCode::Cooldown.reason()
+    }
+
     /// The key of the metadata that names the idle agents whose next facts may end this refusal.
     pub const REFRESHING: &'static str = "refreshing";
 

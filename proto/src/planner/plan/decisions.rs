@@ -2,7 +2,6 @@
 
 use quorate_attest::declaration::CONTENTS;
 
-use crate::error_code::ErrorCode;
 use crate::pb::v1::{Decision, Proposal, ProposalState, ValidatorRole};
 use crate::planner::member::Member;
 use crate::planner::reason::Reason;
@@ -44,7 +43,7 @@ pub(super) fn votes(proposal: &Proposal, member: Option<&Member>) -> Vec<Planned
         let vote = Operation::Vote { proposal: proposal.id.clone(), operator: voter.name, about };
         steps.push(vote.because(reason.clone()));
     }
-    let cooldown = proposal.waiting_for.iter().find(|it| it.reason == ErrorCode::Cooldown.reason());
+    let cooldown = proposal.waiting_for.iter().find(|it| it.is_cooldown());
     if let Some(cooldown) = cooldown.filter(|it| is_approved && !it.command.is_empty()) {
         let reason = Reason::InCooldown { act, ack: cooldown.command.clone() };
         steps.insert(0, inspect(proposal, member).because(reason));
