@@ -1,7 +1,6 @@
 //! The coordinator and the agent of a host, run as their systemd units would run them.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs::File;
 use std::io;
 use std::sync::atomic::Ordering::SeqCst;
@@ -28,19 +27,12 @@ fn add_sink(config: &mut toml::Table) {
 }
 
 /// One of Quorate's daemons.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Daemon {
+    #[display("coordinator")]
     Coordinator,
+    #[display("agent")]
     Agent,
-}
-
-impl fmt::Display for Daemon {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Self::Coordinator => "coordinator",
-            Self::Agent => "agent",
-        })
-    }
 }
 
 impl Daemon {

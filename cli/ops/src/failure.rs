@@ -93,8 +93,9 @@ local_reasons! {
 }
 
 /// A failed operation. It is boxed, because almost every function may return one.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Serialize, derive_more::Display)]
 #[serde(transparent)]
+#[display("{}", self.without_keys().message)]
 pub struct Failure(Box<Facts>);
 
 /// The content of a failure.
@@ -265,12 +266,6 @@ pub fn chain(error: &dyn std::error::Error) -> String {
         cause = next.source();
     }
     text
-}
-
-impl Display for Failure {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(&self.without_keys().message)
-    }
 }
 
 impl std::error::Error for Failure {}

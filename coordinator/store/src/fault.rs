@@ -17,21 +17,14 @@ use crate::codec::CodecError;
 use crate::disk::StoreFile;
 
 /// The disk operation that failed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Action {
     /// Beginning, filling or committing a write transaction.
+    #[display("written")]
     Write,
     /// Reading rows that must be there.
+    #[display("read")]
     Read,
-}
-
-impl std::fmt::Display for Action {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Action::Write => "written",
-            Action::Read => "read",
-        })
-    }
 }
 
 /// The reason why this replica stops. Its message is the last one in the log.

@@ -56,7 +56,8 @@ pub struct PeerNode {
 }
 
 /// A command with its encoding, which is computed once and used for disk and peers. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Display)]
+#[display("{}", self.inner.command)]
 pub struct Proposed {
     inner: Arc<Inner>,
 }
@@ -115,12 +116,6 @@ impl Eq for Proposed {}
 impl fmt::Debug for Proposed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Proposed({})", self.inner.command)
-    }
-}
-
-impl fmt::Display for Proposed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.command.fmt(f)
     }
 }
 

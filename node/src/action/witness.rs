@@ -1,19 +1,24 @@
 //! Witnesses: measurements taken before an action, against which its effect is verified.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use derive_more::Display;
 use quorate_attest::id::Digest;
 
 /// One measurement. *Absent is not zero and unreachable is not dead.*
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize, Display,
+)]
 pub enum Measure {
     /// It was measured.
+    #[display("value {_0}")]
     Value(String),
     /// It was looked for and is not there.
+    #[display("absent")]
     Absent,
     /// It could not be measured.
+    #[display("unreachable")]
     Unreachable,
 }
 
@@ -24,16 +29,6 @@ impl Measure {
         match self {
             Self::Value(value) => Some(value),
             Self::Absent | Self::Unreachable => None,
-        }
-    }
-}
-
-impl fmt::Display for Measure {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Value(value) => write!(out, "value {value}"),
-            Self::Absent => out.write_str("absent"),
-            Self::Unreachable => out.write_str("unreachable"),
         }
     }
 }

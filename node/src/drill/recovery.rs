@@ -4,7 +4,6 @@
 //! are unchanged (*true-forecast*).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -34,25 +33,18 @@ const FILE: Format<Record, Forget> = Format::new(
 const DROP_INS: &str = "/etc/systemd/system/quorate-agent.service.d";
 
 /// The result of a rehearsal, with its measurement or its cause.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "result", content = "message", rename_all = "kebab-case")]
 pub enum Outcome {
     /// The copy has served alone.
+    #[display("The rehearsal passed: {_0}")]
     Passed(String),
     /// A step has failed, as it would in a recovery.
+    #[display("The rehearsal failed: {_0}")]
     Failed(String),
     /// The steps have not run, or their failure proves nothing.
+    #[display("The recovery was not tried: {_0}")]
     NotTried(String),
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Passed(fact) => write!(out, "The rehearsal passed: {fact}"),
-            Self::Failed(why) => write!(out, "The rehearsal failed: {why}"),
-            Self::NotTried(why) => write!(out, "The recovery was not tried: {why}"),
-        }
-    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]

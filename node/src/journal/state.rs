@@ -1,7 +1,6 @@
 //! The journal's in-memory state: read once, then changed only together with the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::path::Path;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -49,7 +48,8 @@ pub(super) fn check_format(row: &[u8], path: &Path) -> Result<(), JournalFault> 
 }
 
 /// The owner of a journal.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize, derive_more::Display)]
+#[display("{name} of {cluster}")]
 pub struct Owner {
     /// Key name of the agent.
     pub name: KeyName,
@@ -62,12 +62,6 @@ impl Owner {
     #[must_use]
     pub fn new(name: KeyName, cluster: ClusterId) -> Self {
         Self { name, cluster }
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} of {}", self.name, self.cluster)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Signals and closing checks that name a measurement: `measure = "…"` or `query = "…"`.
 
-use std::fmt;
-
 use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
 
@@ -18,11 +16,13 @@ const SELECTOR_BYTES_MAX: usize = 2_000;
 const WINDOW: Span = Span::from_secs(30);
 
 /// The source of a value.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) enum Selector {
     /// A measurement of the agent's adapters, commands or host.
+    #[display("measure {_0}")]
     Measure(String),
     /// An instant query to the agent's Prometheus.
+    #[display("query {_0}")]
     Query(String),
 }
 
@@ -46,15 +46,6 @@ impl Selector {
     /// Returns whether an agent can measure it only for its own member.
     fn is_local(&self) -> bool {
         matches!(self, Self::Measure(name) if !name.contains(MEMBER))
-    }
-}
-
-impl fmt::Display for Selector {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Measure(name) => write!(out, "measure {name}"),
-            Self::Query(query) => write!(out, "query {query}"),
-        }
     }
 }
 

@@ -186,17 +186,22 @@ listed! {
 }
 
 /// A condition on a signal.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Condition {
     /// Reports a failure, or does not answer.
+    #[display("down")]
     Down,
     /// Does not answer. Never a proof of death.
+    #[display("unreachable")]
     Unreachable,
     /// Is not there; not the same as zero.
+    #[display("absent")]
     Absent,
     /// Is there.
+    #[display("present")]
     Present,
     /// Compares as a decimal number or a word.
+    #[display("{with} {value}")]
     Compares {
         /// How.
         with: Comparison,
@@ -220,18 +225,6 @@ listed! {
         Below => "<",
         /// Equal.
         Equals => "=",
-    }
-}
-
-impl fmt::Display for Condition {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Down => formatter.write_str("down"),
-            Self::Unreachable => formatter.write_str("unreachable"),
-            Self::Absent => formatter.write_str("absent"),
-            Self::Present => formatter.write_str("present"),
-            Self::Compares { with, value } => write!(formatter, "{with} {value}"),
-        }
     }
 }
 

@@ -1,6 +1,5 @@
 //! One server's address, and connections to it.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +31,8 @@ const DIAGNOSIS: Duration = Duration::from_millis(500);
 pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// A host and port, whether it is reached over TLS, and with which settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}", self.url("http"))]
 pub struct Server {
     /// `host:port`.
     authority: String,
@@ -223,11 +223,5 @@ impl Server {
             };
             timeout(DIAGNOSIS, check).await.ok().flatten()
         })
-    }
-}
-
-impl fmt::Display for Server {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.url("http"))
     }
 }

@@ -7,7 +7,6 @@
 //! The standard allows extension lines. **They are rejected here**, because implementations
 //! disagree on whether a cosignature covers them.
 
-use std::fmt;
 use std::str::FromStr;
 
 use thiserror::Error;
@@ -52,7 +51,10 @@ pub enum CheckpointError {
 }
 
 /// A head with its log's origin, without signatures.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+///
+/// It is displayed as origin, size and root on one line.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{origin} {size} {root}")]
 pub struct Checkpoint {
     /// The log and its incarnation.
     pub origin: Origin,
@@ -107,13 +109,6 @@ impl Checkpoint {
             return Err(CheckpointError::EmptyRoot { root: checkpoint.root });
         }
         Ok(checkpoint)
-    }
-}
-
-impl fmt::Display for Checkpoint {
-    /// Writes origin, size and root on one line.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {} {}", self.origin, self.size, self.root)
     }
 }
 

@@ -71,11 +71,13 @@ impl FromStr for Loss {
 }
 
 /// The loss that the voters of a proposal accept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum AcceptedLoss {
     /// At most this loss.
+    #[display("{_0}")]
     UpTo(Loss),
     /// `any`: no limit.
+    #[display("any")]
     Any,
 }
 
@@ -115,15 +117,6 @@ impl AcceptedLoss {
         match self {
             Self::UpTo(limit) => limit.or(loss) == limit,
             Self::Any => true,
-        }
-    }
-}
-
-impl Display for AcceptedLoss {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UpTo(loss) => loss.fmt(formatter),
-            Self::Any => formatter.write_str("any"),
         }
     }
 }

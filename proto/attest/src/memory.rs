@@ -84,7 +84,8 @@ fn is_word(text: &str) -> bool {
 }
 
 /// The name of a register: `TOPIC:NAME` or `TOPIC:CLUSTER/NAME`, such as `life:shop/n2`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{topic}:{name}")]
 pub struct Subject {
     topic: Topic,
     name: String,
@@ -126,12 +127,6 @@ impl Subject {
     }
 }
 
-impl Display for Subject {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{}:{}", self.topic, self.name)
-    }
-}
-
 impl FromStr for Subject {
     type Err = RegisterError;
 
@@ -144,7 +139,8 @@ impl FromStr for Subject {
 }
 
 /// The place of a leaf among all branches of a log, written `INCARNATION.SIZE`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{incarnation}.{size}")]
 pub struct Stamp {
     /// The incarnation; 0 before the first leaf.
     pub incarnation: u64,
@@ -156,12 +152,6 @@ impl Stamp {
     /// Returns the stamp of the leaf that gave the log of `incarnation` this `size`.
     pub const fn new(incarnation: u64, size: u64) -> Self {
         Self { incarnation, size }
-    }
-}
-
-impl Display for Stamp {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{}.{}", self.incarnation, self.size)
     }
 }
 

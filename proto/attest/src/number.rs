@@ -4,7 +4,6 @@
 //! count from one reject zero, the value of an unset field. Their text form is decimal, without
 //! sign, space or leading zero.
 
-use std::fmt;
 use std::io::{Error, ErrorKind};
 use std::str::FromStr;
 
@@ -197,19 +196,24 @@ impl TreeSize {
 /// It is ordered by incarnation first, so every decision of a recovered log is above those of the
 /// lost one (*token-monotone*). Written `counter.number`, such as `1.7`.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    BorshSerialize,
+    BorshDeserialize,
+    derive_more::Display,
 )]
+#[display("{incarnation}.{number}")]
 pub struct FencingToken {
     /// The log's incarnation.
     pub incarnation: Incarnation,
     /// The decision within its cluster.
     pub number: DecisionNumber,
-}
-
-impl fmt::Display for FencingToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.incarnation, self.number)
-    }
 }
 
 impl FromStr for FencingToken {

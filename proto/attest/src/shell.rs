@@ -1,6 +1,6 @@
 //! Commands that messages suggest, quoted so that they are safe to paste into a POSIX shell.
 
-use std::fmt::{self, Display, Formatter, Write as _};
+use std::fmt::{Display, Write as _};
 
 use crate::terminal;
 
@@ -18,7 +18,8 @@ pub fn quorate(subcommand: &'static str) -> Command {
 }
 
 /// A `quorate` command line under construction. No value is ever mistaken for a flag.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}", command(self.arguments()))]
 pub struct Command {
     words: Vec<Word>,
 }
@@ -72,12 +73,6 @@ impl Command {
         first.extend(needs_separator.then_some("--"));
         first.extend(last);
         first
-    }
-}
-
-impl Display for Command {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&command(self.arguments()))
     }
 }
 

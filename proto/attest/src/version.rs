@@ -1,14 +1,13 @@
 //! The versions of the log's rules.
 
-use std::fmt;
-
 use crate::capacity::ClusterLimits;
 
 /// A version of the rules that leaves, the state machine and stored state follow.
 ///
 /// An amendment may raise it and never lowers it. Older versions stay implemented, so that old
 /// logs verify and replay unchanged.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}", self.number())]
 pub enum Version {
     /// The rules of a charter without a `version` line.
     V1 = 1,
@@ -50,11 +49,5 @@ impl Version {
     #[must_use]
     pub const fn number(self) -> u32 {
         self as u32
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.number().fmt(out)
     }
 }

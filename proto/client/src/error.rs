@@ -31,8 +31,9 @@ pub enum ErrorKind {
 }
 
 /// A failed operation. Its message names the cause and, where there is one, the next step.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 #[non_exhaustive]
+#[display("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: String,
@@ -67,12 +68,6 @@ impl Error {
     /// `quorate help reasons` lists them.
     pub const fn reason(&self) -> Option<&str> {
         self.reason
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.message)
     }
 }
 

@@ -3,7 +3,6 @@
 //! The form is `spiffe://<network>/quorate/<role>/<id>`; the common name is ignored. A certificate
 //! only grants access to methods. Authority comes from signed statements.
 
-use std::fmt;
 use std::str::FromStr;
 
 use quorate_attest::id::{IdError, KeyName, NetworkName};
@@ -14,7 +13,8 @@ const SCHEME: &str = "spiffe://";
 const PRODUCT: &str = "quorate";
 
 /// The role of a TLS identity.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.as_str())]
 pub enum Role {
     /// A replica of the decision state: Raft and the exchange of cosignatures.
     Coordinator,
@@ -43,12 +43,6 @@ impl Role {
             Self::Reader => "reader",
             Self::Alertmanager => "alertmanager",
         }
-    }
-}
-
-impl fmt::Display for Role {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 
@@ -90,7 +84,8 @@ pub enum IdentityError {
 }
 
 /// A TLS identity.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{network}/{role}/{id}")]
 pub struct Identity {
     network: NetworkName,
     role: Role,
@@ -202,12 +197,6 @@ impl Identity {
         } else {
             Err(IdentityError::ForeignNetwork { have: self.network, want: network.clone() })
         }
-    }
-}
-
-impl fmt::Display for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.network, self.role, self.id)
     }
 }
 

@@ -9,8 +9,6 @@
 
 mod json;
 
-use std::fmt;
-
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, PlaybookId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
@@ -117,7 +115,8 @@ pub struct RecordRto {
 }
 
 /// The only supported format.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, derive_more::Display)]
+#[display("{FORMAT}")]
 pub struct Format;
 
 /// A failure to parse or encode a record.
@@ -244,12 +243,6 @@ pub fn bounded_notes(notes: impl IntoIterator<Item = String>) -> Vec<String> {
 #[derive(Deserialize)]
 struct Stamp {
     format: String,
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(FORMAT)
-    }
 }
 
 impl Serialize for Format {

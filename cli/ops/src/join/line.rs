@@ -1,6 +1,5 @@
 //! A new host's request as one line, which a person can paste into a command.
 
-use std::fmt;
 use std::str::FromStr;
 
 use base64ct::{Base64UrlUnpadded, Encoding as _};
@@ -11,7 +10,8 @@ use super::request::Request;
 const PREFIX: &str = "quorate-request:v1:";
 
 /// A verified request, and where its host awaits the grant.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{PREFIX}{ticket}:{}", Base64UrlUnpadded::encode_string(&self.note))]
 pub struct RequestLine {
     /// The request.
     pub request: Request,
@@ -28,12 +28,6 @@ impl RequestLine {
     /// Returns the member whose agent it asks for, or else an empty name.
     pub(crate) fn member(&self) -> &str {
         self.request.agent().map_or("", |role| role.member.member.as_str())
-    }
-}
-
-impl fmt::Display for RequestLine {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{PREFIX}{}:{}", self.ticket, Base64UrlUnpadded::encode_string(&self.note))
     }
 }
 

@@ -3,8 +3,6 @@
 //! `apply` verifies no signature. Signatures are verified before a command enters the Raft log, and
 //! again by every coordinator before it cosigns the resulting leaves.
 
-use std::fmt;
-
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::{Claim, Observe, Report};
 use quorate_attest::charter::Charter;
@@ -23,8 +21,19 @@ use crate::notify::Notify;
 
 /// The position of an entry in the Raft log.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, BorshSerialize, BorshDeserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Default,
+    BorshSerialize,
+    BorshDeserialize,
+    derive_more::Display,
 )]
+#[display("{index}@{term}")]
 pub struct LogId {
     /// Raft's term.
     pub term: u64,
@@ -32,16 +41,21 @@ pub struct LogId {
     pub index: u64,
 }
 
-impl fmt::Display for LogId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", self.index, self.term)
-    }
-}
-
 /// The rules version. It follows the charter's `version` line; older versions stay in this crate.
 #[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    BorshSerialize,
+    BorshDeserialize,
+    derive_more::Display,
 )]
+#[display("v{_0}")]
 pub struct MachineVersion(pub u32);
 
 impl MachineVersion {
@@ -49,12 +63,6 @@ impl MachineVersion {
     pub const FIRST: Self = Self(1);
     /// The highest version this crate can apply.
     pub const SUPPORTED: Self = Self(quorate_attest::charter::Version::LATEST.number());
-}
-
-impl fmt::Display for MachineVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "v{}", self.0)
-    }
 }
 
 /// The identity of a client request. A repeated request gets the first answer.

@@ -16,7 +16,8 @@ use std::sync::Arc;
 use redb::{Database, DatabaseError, StorageBackend};
 
 /// One of the three redb files in a coordinator's data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{}", self.file_name())]
 pub enum StoreFile {
     /// Raft's log, votes and snapshot: `raft.redb`.
     Raft,
@@ -49,12 +50,6 @@ impl StoreFile {
     }
 }
 
-impl fmt::Display for StoreFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.file_name())
-    }
-}
-
 /// A simulated disk for crash tests and the simulation.
 pub trait SimulatedDisk: fmt::Debug + Send + Sync {
     /// Opens the storage behind one file; empty if it was never written.
@@ -64,11 +59,13 @@ pub trait SimulatedDisk: fmt::Debug + Send + Sync {
 }
 
 /// The location of a store's files.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub enum Disk {
     /// A data directory.
+    #[display("{}", _0.display())]
     Directory(PathBuf),
     /// A simulated disk.
+    #[display("a simulated disk")]
     Simulated(Arc<dyn SimulatedDisk>),
 }
 
@@ -81,15 +78,6 @@ impl From<&Path> for Disk {
 impl From<PathBuf> for Disk {
     fn from(directory: PathBuf) -> Self {
         Disk::Directory(directory)
-    }
-}
-
-impl fmt::Display for Disk {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Disk::Directory(directory) => write!(f, "{}", directory.display()),
-            Disk::Simulated(_) => f.write_str("a simulated disk"),
-        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! The place that holds one cluster's backups, as a flat list of named objects: a folder, or a
 //! prefix in an S3 bucket. An object appears complete or not at all.
 
-use std::fmt;
 use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -30,19 +29,12 @@ pub(super) type Download = (u64, BoxStream<'static, Result<Bytes, BackupError>>)
 pub(super) type Upload = mpsc::Receiver<Option<Bytes>>;
 
 /// One cluster's part of a store.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub(super) enum Store {
+    #[display("{}", _0.display())]
     Folder(PathBuf),
+    #[display("{_0}")]
     S3(Box<Bucket>),
-}
-
-impl fmt::Display for Store {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Folder(folder) => folder.display().fmt(out),
-            Self::S3(bucket) => bucket.fmt(out),
-        }
-    }
 }
 
 impl Store {

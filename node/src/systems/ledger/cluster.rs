@@ -4,7 +4,6 @@
 //! used. No single node is relied on, because each reports only its own view.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -35,16 +34,11 @@ impl Version {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{organization}/{slug}")]
 pub(super) struct Vault {
     pub(super) organization: u64,
     pub(super) slug: u64,
-}
-
-impl fmt::Display for Vault {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}", self.organization, self.slug)
-    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

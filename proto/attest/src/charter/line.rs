@@ -24,7 +24,8 @@ fn words<const N: usize>(value: &str) -> Option<[&str; N]> {
 }
 
 /// `operator <domain|-> <vkey>`: a person's key.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{} {key}", or_word(self.domain.as_ref(), "-"))]
 pub struct OperatorLine {
     /// Its party, if the charter has parties. Otherwise it is used only for `doctor`'s warnings.
     pub domain: Option<Domain>,
@@ -36,12 +37,6 @@ impl OperatorLine {
     pub(super) fn read(value: &str) -> Option<Self> {
         let [domain, key] = words(value)?;
         Some(Self { domain: unless("-", domain)?, key: key.parse().ok()? })
-    }
-}
-
-impl Display for OperatorLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {}", or_word(self.domain.as_ref(), "-"), self.key)
     }
 }
 
@@ -57,8 +52,9 @@ pub enum Gate {
 words!(Gate { Open => "open", Closed => "closed" });
 
 /// `cluster <label> <adapter> open|closed`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{name} {adapter} {gate}")]
 pub struct ClusterLine {
     pub name: ClusterId,
     pub adapter: AdapterName,
@@ -73,12 +69,6 @@ impl ClusterLine {
             adapter: adapter.parse().ok()?,
             gate: gate.parse().ok()?,
         })
-    }
-}
-
-impl Display for ClusterLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {} {}", self.name, self.adapter, self.gate)
     }
 }
 
@@ -122,8 +112,9 @@ pub enum AgentMode {
 words!(AgentMode { Observer => "observer", Mute => "mute" });
 
 /// `agent <cluster> <member> observer|mute <vkey>`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{cluster} {member} {mode} {key}")]
 pub struct AgentLine {
     pub cluster: ClusterId,
     /// The member it runs beside.
@@ -142,12 +133,6 @@ impl AgentLine {
             mode: mode.parse().ok()?,
             key: key.parse().ok()?,
         })
-    }
-}
-
-impl Display for AgentLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {} {} {}", self.cluster, self.member, self.mode, self.key)
     }
 }
 
@@ -220,13 +205,27 @@ impl Display for ClassLine {
 }
 
 /// The decisions that a budget line limits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    BorshSerialize,
+    BorshDeserialize,
+    derive_more::Display,
+)]
 pub enum Limited {
     /// All decisions of one cluster and class.
+    #[display("{_0}")]
     Class(Class),
     /// All decisions on one target.
+    #[display("target")]
     Target,
     /// All decisions.
+    #[display("global")]
     Global,
 }
 
@@ -240,16 +239,6 @@ impl Limited {
                 .ok()
                 .filter(|class| !matches!(class, Class::Abandon | Class::Charter))
                 .map(Self::Class),
-        }
-    }
-}
-
-impl Display for Limited {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Class(class) => write!(formatter, "{class}"),
-            Self::Target => formatter.write_str("target"),
-            Self::Global => formatter.write_str("global"),
         }
     }
 }
@@ -295,8 +284,9 @@ impl Display for BudgetLine {
 }
 
 /// `rule <cluster|*> <label> <word>`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{scope} {rule} {value}")]
 pub struct RuleLine {
     pub scope: Scope,
     pub rule: RuleName,
@@ -314,15 +304,10 @@ impl RuleLine {
     }
 }
 
-impl Display for RuleLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {} {}", self.scope, self.rule, self.value)
-    }
-}
-
 /// `playbook <label> <digest>`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{playbook} {digest}")]
 pub struct PlaybookLine {
     pub playbook: PlaybookId,
     pub digest: Digest,
@@ -332,11 +317,5 @@ impl PlaybookLine {
     pub(super) fn read(value: &str) -> Option<Self> {
         let [playbook, digest] = words(value)?;
         Some(Self { playbook: playbook.parse().ok()?, digest: digest.parse().ok()? })
-    }
-}
-
-impl Display for PlaybookLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {}", self.playbook, self.digest)
     }
 }

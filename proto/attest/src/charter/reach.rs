@@ -17,21 +17,14 @@ const KINDS: [Kind; 6] =
     [Kind::Restart, Kind::RemoveMember, Kind::Halt, Kind::Resync, Kind::RevokeKey, Kind::Abandon];
 
 /// A voter whose loss would block a class.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Missing {
     /// A member and its observer.
+    #[display("member {_0}")]
     Member(MemberId),
     /// One operator.
+    #[display("operator {_0}")]
     Operator(KeyName),
-}
-
-impl Display for Missing {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Member(member) => write!(formatter, "member {member}"),
-            Self::Operator(name) => write!(formatter, "operator {name}"),
-        }
-    }
 }
 
 /// A warning that the loss of one member or operator would block some decisions.

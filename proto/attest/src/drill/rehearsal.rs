@@ -1,7 +1,6 @@
 //! The vote that a drill rehearses: a `restore-backup` of one member under a drill origin.
 
 use std::collections::BTreeSet;
-use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 use super::facts;
@@ -34,7 +33,8 @@ pub struct Rehearsal {
 }
 
 /// An observer's signature of the rehearsed vote.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{agent} {signature}")]
 pub struct Approval {
     /// The observer.
     pub agent: KeyName,
@@ -152,12 +152,6 @@ impl Approval {
     fn signs(&self, charter: &Charter, vote: &str) -> bool {
         let signer = charter.agent(&self.agent).zip(self.line());
         signer.is_some_and(|(agent, line)| line.signs_text(&agent.key, vote))
-    }
-}
-
-impl Display for Approval {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}", self.agent, self.signature)
     }
 }
 

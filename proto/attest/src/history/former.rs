@@ -5,9 +5,9 @@
 //! head, and every such head shows the replacement.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Display, Formatter};
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use derive_more::Display;
 
 use super::{History, Orders};
 use crate::agent_statement::Effect;
@@ -21,7 +21,10 @@ use crate::proposal::{FORMER_PARAM, Param, Proposal};
 use crate::remediation::Kind;
 
 /// A host on which a member ran before, written `<member>/<id of its agent's last key>`.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize, Display,
+)]
+#[display("{member}/{key}")]
 pub struct FormerHost {
     /// The member.
     pub member: MemberId,
@@ -37,12 +40,6 @@ impl FormerHost {
     /// Returns the parameter by which operators attest that the member is stopped there.
     pub fn attested(&self, how: &str) -> Option<Param> {
         format!("{FORMER_PARAM} {self} attest:{how}").parse().ok()
-    }
-}
-
-impl Display for FormerHost {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}", self.member, self.key)
     }
 }
 

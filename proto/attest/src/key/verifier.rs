@@ -10,7 +10,8 @@ use crate::encoding::{base64, from_base64, from_hex};
 use crate::id::KeyName;
 
 /// The four bytes before a signature. They only hint at which key to try.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{_0:08x}")]
 pub struct KeyId(u32);
 
 impl KeyId {
@@ -35,12 +36,6 @@ impl KeyId {
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 4] {
         self.0.to_be_bytes()
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:08x}", self.0)
     }
 }
 

@@ -24,7 +24,19 @@ pub enum HashLength {
 }
 
 /// A SHA-256 hash of the tree, written as base64.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    BorshSerialize,
+    BorshDeserialize,
+    derive_more::Display,
+)]
+#[display("{}", base64(&self.0))]
 pub struct Hash([u8; 32]);
 
 impl Hash {
@@ -43,12 +55,6 @@ impl Hash {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
-    }
-}
-
-impl fmt::Display for Hash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&base64(&self.0))
     }
 }
 

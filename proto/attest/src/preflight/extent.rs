@@ -1,6 +1,5 @@
 //! How far the part of a loss that cannot be counted may reach.
 
-use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 use crate::charter::Charter;
@@ -21,13 +20,16 @@ pub const ACCEPTED_EXTENT_CHECK: &str = "accepted-extent";
 const MARGIN: Span = Span::from_secs(15);
 
 /// The writes that the unknown part of a [`Loss`] may include.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Extent {
     /// `since:<time>`: the writes since this moment. The count covers all earlier ones.
+    #[display("since:{_0}")]
     Since(LogTime),
     /// `unbounded`: writes of any age.
+    #[display("unbounded")]
     Unbounded,
     /// `unrelated`: everything, because the kept and the discarded data have no history in common.
+    #[display("{UNRELATED}")]
     Unrelated,
 }
 
@@ -99,16 +101,6 @@ impl Extent {
             (Self::Since(moment), known) => {
                 format!("{loss} ({known}, and the writes since {})", moment.utc())
             }
-        }
-    }
-}
-
-impl Display for Extent {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Since(moment) => write!(formatter, "since:{moment}"),
-            Self::Unbounded => formatter.write_str("unbounded"),
-            Self::Unrelated => formatter.write_str(UNRELATED),
         }
     }
 }

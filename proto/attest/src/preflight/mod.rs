@@ -90,8 +90,9 @@ pub enum CheckResult {
 words!(CheckResult { Failed => "failed", Unknown => "unknown", Passed => "passed" });
 
 /// `check <result> <name> <fact>`: one precondition, as measured.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{result} {name} {fact}")]
 pub struct Check {
     pub result: CheckResult,
     pub name: String,
@@ -103,12 +104,6 @@ impl Check {
     pub fn new(result: CheckResult, name: &str, fact: &str) -> Self {
         let name = printable(name, NAME_BYTES_MAX).replace(' ', "-");
         Self { result, name, fact: printable(fact, PROSE_BYTES_MAX) }
-    }
-}
-
-impl Display for Check {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {} {}", self.result, self.name, self.fact)
     }
 }
 

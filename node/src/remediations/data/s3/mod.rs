@@ -2,7 +2,6 @@
 
 mod connection;
 
-use std::fmt;
 use std::path::Path;
 
 use futures::future::BoxFuture;
@@ -22,17 +21,12 @@ const PART_BYTES_MIN: usize = 5 << 20;
 const PARTS_MAX: u64 = 9_000;
 
 /// The place of one cluster's backups.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
+#[display("s3://{name}/{prefix}")]
 pub(super) struct Bucket {
     name: String,
     prefix: Key,
     connection: Connection,
-}
-
-impl fmt::Display for Bucket {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "s3://{}/{}", self.name, self.prefix)
-    }
 }
 
 fn is_name(text: &str) -> bool {
