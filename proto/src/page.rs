@@ -1,6 +1,7 @@
 //! Paging: page sizes, and tokens that are bound to one query.
 
 use quorate_attest::id::Digest;
+use quorate_attest::{hex, unhex};
 
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
@@ -79,7 +80,7 @@ impl Page {
             (1..=CURSOR_BYTES_MAX).contains(&cursor.len()),
             "cursors are keys or indexes"
         );
-        self.filter.iter().chain(cursor).map(|byte| format!("{byte:02x}")).collect()
+        hex(&self.filter) + &hex(cursor)
     }
 
     /// Returns the token for the page after `index`.
@@ -101,18 +102,7 @@ fn digest(filter: &[u8]) -> [u8; FILTER_BYTES] {
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) || digits.len() > 2 * (FILTER_BYTES + CURSOR_BYTES_MAX) {
-        return None;
-    }
-    digits
-        .chunks_exact(2)
-        .map(|pair| {
-            let lower = pair.iter().all(|d| matches!(d, b'0'..=b'9' | b'a'..=b'f'));
-            let text = std::str::from_utf8(pair).ok().filter(|_| lower)?;
-            u8::from_str_radix(text, 16).ok()
-        })
-        .collect()
+    (text.len() <= 2 * (FILTER_BYTES + CURSOR_BYTES_MAX)).then(|| unhex(text))?
 }
 
 #[cfg(test)]

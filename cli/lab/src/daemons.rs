@@ -58,7 +58,7 @@ impl Site {
                 opened => break File::from(opened?),
             }
         };
-        file::decode(file::read_open(&opened, file::TEXT_BYTES_MAX)?)
+        file::decode(&file::read_open(&opened, file::TEXT_BYTES_MAX)?)
     }
 
     /// Returns the port on which the agent of `host` gives peer statements.

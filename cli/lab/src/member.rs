@@ -1,12 +1,12 @@
 //! Faults of a member: of its processes, and of its data.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_node::host::process_marker;
 use quorate_platform::file;
+use quorate_platform::proc::{self, Stat};
 use quorate_proto::shell;
 
 use super::hosts::PATIENCE;
@@ -39,10 +39,8 @@ struct Process {
 
 /// Reads a process from its folder in `/proc`. `named` is the text of the pid file.
 fn process(folder: &Path, pid: u32, named: &str, marker: &str) -> Option<Process> {
-    let stat = file::read_text(folder.join("stat"), file::LINE_BYTES_MAX).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    fields.next().filter(|state| !matches!(*state, "Z" | "X"))?;
-    let (parent, start) = (fields.next()?.parse().ok()?, fields.nth(17)?);
+    let stat = Stat::read(&folder.join("stat")).filter(|stat| !matches!(stat.state, 'Z' | 'X'))?;
+    let (parent, start) = (stat.parent.unsigned_abs(), stat.start);
     let environment = file::read(folder.join("environ"), file::TEXT_BYTES_MAX).unwrap_or_default();
     let is_marked = environment.split(|byte| *byte == 0).any(|it| it == marker.as_bytes());
     Some(Process { parent, is_started: is_marked || named.trim() == format!("{pid} {start}") })
@@ -63,12 +61,11 @@ impl Site {
         let (marker, named) = (self.marker(host), self.read_file(host, PID_FILE));
         let named = named.unwrap_or_default();
         let folder = Sandbox::root(&host.to_string(), first).join("proc");
-        let read = |entry: fs::DirEntry| {
-            let pid = entry.file_name().to_str()?.parse().ok()?;
-            Some((pid, process(&entry.path(), pid, &named, &marker)?))
+        let read = |entry: PathBuf| {
+            let pid = proc::number(&entry)?;
+            Some((pid, process(&entry, pid, &named, &marker)?))
         };
-        let all: BTreeMap<u32, Process> =
-            fs::read_dir(folder).into_iter().flatten().flatten().filter_map(read).collect();
+        let all: BTreeMap<u32, Process> = proc::entries(folder).filter_map(read).collect();
         let is_member = |pid: &u32| {
             let line = std::iter::successors(all.get(pid), |it| all.get(&it.parent));
             line.take(all.len()).any(|it| it.is_started)

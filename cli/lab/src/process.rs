@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 
 use quorate_node::host::cause_lines;
 use quorate_platform::file;
+use quorate_platform::proc;
 use rustix::fs::{MemfdFlags, OFlags, memfd_create};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
@@ -97,19 +98,12 @@ pub(super) fn command(program: &str) -> Command {
 
 /// Lists the descriptors above the standard ones that this process has inherited, and would pass on.
 fn inherited_descriptors() -> Vec<u32> {
-    let inherited = |entry: std::fs::DirEntry| {
-        let number = entry.file_name().to_str()?.parse().ok().filter(|number| *number > 2)?;
-        let facts = file::read_text(entry.path(), file::TEXT_BYTES_MAX).ok()?;
-        let flags = facts.lines().find_map(|line| line.strip_prefix("flags:"))?;
-        let flags = u32::from_str_radix(flags.trim(), 8).ok()?;
+    let inherited = |entry: std::path::PathBuf| {
+        let number = proc::number(&entry).filter(|number| *number > 2)?;
+        let flags = u32::from_str_radix(&proc::value::<String>(&entry, "flags:")?, 8).ok()?;
         (flags & OFlags::CLOEXEC.bits() == 0).then_some(number)
     };
-    std::fs::read_dir("/proc/self/fdinfo")
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(inherited)
-        .collect()
+    proc::entries("/proc/self/fdinfo").filter_map(inherited).collect()
 }
 
 /// Returns the words before a command that keep the inherited descriptors from it, since those lead to

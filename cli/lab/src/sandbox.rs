@@ -16,11 +16,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_platform::file;
+use quorate_platform::proc;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use uuid::Uuid;
 
 use super::process::{self, ANNOUNCE, FirstProcess};
-use super::view::{self, View};
+use super::view::View;
 
 /// The programs of util-linux, iproute2 and coreutils that a lab runs.
 pub(super) const TOOLS: [&str; 6] = ["unshare", "nsenter", "mount", "setsid", "ip", "timeout"];
@@ -154,7 +155,7 @@ impl Sandbox {
         let said = process::output(
             mount.arg("--mount").args(MOUNT_ALL.split(' ')).arg(format!("{BASE}/fstab")),
         )?;
-        let mounts = view::mounts(&self.first.launcher().to_string())?;
+        let mounts = proc::mounts(self.first.launcher())?;
         let shell = Path::new("/bin/sh").canonicalize()?;
         for (target, path) in &shown {
             let mount = mounts.iter().rfind(|it| it.path == *target);

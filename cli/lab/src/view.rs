@@ -6,14 +6,13 @@
 //! by entry. So are the ancestors of a data directory, and all of `/etc`.
 
 use std::collections::BTreeSet;
-use std::ffi::OsString;
 use std::fs::{self, DirEntry, File};
 use std::io;
-use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use quorate_platform::file;
+use quorate_platform::proc;
 
 /// Directories that start empty on every host, whatever the real ones hold.
 const HIDDEN: [&str; 5] = ["/dev", "/etc/quorate", "/lab", "/proc", "/sys"];
@@ -42,39 +41,6 @@ enum Entry {
 /// The entries of a host's root, parents first.
 #[derive(Debug)]
 pub(super) struct View(Vec<(PathBuf, Entry)>);
-
-/// One line of `/proc/PID/mountinfo`.
-pub(super) struct Mount {
-    pub path: PathBuf,
-    pub is_read_only: bool,
-    /// Looking into it would mount something, or wait for a server.
-    pub is_automatic: bool,
-}
-
-/// Reads the mounts of a process.
-pub(super) fn mounts(process: &str) -> io::Result<Vec<Mount>> {
-    let table = file::read(format!("/proc/{process}/mountinfo"), file::SYSTEM_BYTES_MAX)?;
-    let mount = |line: &[u8]| {
-        let fields: Vec<&[u8]> = line.split(|byte| *byte == b' ').collect();
-        Some(Mount {
-            path: unescape(fields.get(4)?),
-            is_read_only: fields.get(5)?.starts_with(b"ro"),
-            is_automatic: fields.windows(2).any(|pair| pair[0] == b"-" && pair[1] == b"autofs"),
-        })
-    };
-    Ok(table.split(|byte| *byte == b'\n').filter_map(mount).collect())
-}
-
-/// Decodes the kernel's octal escapes, such as `\040`.
-fn unescape(field: &[u8]) -> PathBuf {
-    let mut parts = field.split(|byte| *byte == b'\\');
-    let mut path = parts.next().unwrap_or_default().to_vec();
-    for (digits, rest) in parts.filter_map(|part| part.split_at_checked(3)) {
-        path.extend(u8::from_str_radix(&String::from_utf8_lossy(digits), 8).ok());
-        path.extend(rest);
-    }
-    OsString::from_vec(path).into()
-}
 
 /// Resolves the links in as much of `path` as exists.
 pub(super) fn resolve(path: &Path) -> PathBuf {
@@ -134,7 +100,7 @@ impl View {
     /// Surveys the real file system. The directories `private` start empty and writable. The paths
     /// `needed` stay visible even in a directory that would start empty.
     pub(super) fn survey(private: &[PathBuf], needed: &[PathBuf]) -> io::Result<Self> {
-        let mounts = mounts("self")?;
+        let mounts = proc::mounts("self")?;
         let is_mounted = |path: &Path| mounts.iter().any(|it| it.path == path && !it.is_automatic);
         let absent = mounts.iter().map(|it| it.path.clone()).filter(|path| !is_mounted(path));
         let private = private.iter().map(|path| resolve(path));
@@ -251,10 +217,5 @@ mod tests {
         ] {
             assert_eq!(boot_directory(line), name, "{line}");
         }
-    }
-
-    #[test]
-    fn mount_points_are_unescaped() {
-        assert_eq!(unescape(br"/mnt/a\040b\134c"), Path::new(r"/mnt/a b\c"));
     }
 }

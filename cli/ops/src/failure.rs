@@ -13,6 +13,7 @@ use std::path::Path;
 use quorate_attest::redact;
 use quorate_node::profile::FlagError;
 use quorate_proto::error_code::ErrorCode;
+pub use quorate_proto::inspection::causes as chain;
 use serde::Serialize;
 
 use self::exit::Exit;
@@ -251,21 +252,6 @@ impl Failure {
         self.help = Some(help.into());
         self
     }
-}
-
-/// Formats an error and its causes on one line.
-pub fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(next) = cause {
-        let words = next.to_string();
-        // Some errors already include their cause in their message.
-        if !text.ends_with(&words) {
-            text = format!("{text}: {words}");
-        }
-        cause = next.source();
-    }
-    text
 }
 
 impl std::error::Error for Failure {}

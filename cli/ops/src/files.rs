@@ -120,7 +120,7 @@ pub fn read_note(path: &Path) -> Result<Vec<u8>, Failure> {
 /// # Errors
 /// It cannot be read, is larger than a mebibyte, or has another encoding.
 pub fn read_edited(path: &Path) -> Result<String, Failure> {
-    let text = file::decode(read_bytes(path)?).map_err(|error| Failure::file(path, error))?;
+    let text = file::decode(&read_bytes(path)?).map_err(|error| Failure::file(path, error))?;
     Ok(file::tidy(&text))
 }
 

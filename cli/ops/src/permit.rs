@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
@@ -15,6 +15,7 @@ use quorate_node::config::Config;
 use quorate_node::gate::GateState;
 use quorate_node::gate::grounds::PermitFiles;
 use quorate_node::log::trust::Anchor;
+use quorate_platform::wait;
 use quorate_proto::error_code::ErrorCode;
 
 use crate::failure::{Failure, LocalReason, chain};
@@ -143,10 +144,7 @@ fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>,
     let (files, nonce) = (PermitFiles::new(&config.data_dir), permit.statement.nonce);
     let failed = |why| Failure::file(&config.data_dir, why);
     files.offer(&permit).map_err(failed)?;
-    let deadline = Instant::now() + TAKEN_WITHIN;
-    while files.is_offered(nonce) && Instant::now() < deadline {
-        std::thread::sleep(POLL);
-    }
+    wait::poll(TAKEN_WITHIN, POLL, || (!files.is_offered(nonce)).then_some(()));
     if files.withdraw(nonce).map_err(failed)? {
         let member = &config.member;
         let message = format!(

@@ -117,7 +117,7 @@ fn fit(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     let limit = format!("{shown} has {size} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}");
     let mut refusal = Failure::usage(&limit).help("submit only the two conflicting messages");
     let is_json = |text: &String| text.trim_start().starts_with(['{', '[']);
-    let Some(text) = file::decode(bytes).ok().filter(is_json) else { return Err(refusal) };
+    let Some(text) = file::decode(&bytes).ok().filter(is_json) else { return Err(refusal) };
     for system in systems::profiles() {
         let Some(cut) = system.evidence_in(text.as_bytes()) else { continue };
         refusal = match cut {

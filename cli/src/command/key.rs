@@ -136,7 +136,6 @@ struct KeyView {
 
 impl KeyView {
     fn of(key: &VerifierKey, file: Option<&Path>) -> Self {
-        let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         Self {
             name: key.name().to_string(),
             key_id: key.id().to_string(),
@@ -144,7 +143,7 @@ impl KeyView {
                 KeyType::Note => "note",
                 KeyType::Cosignature => "cosign",
             },
-            public_key: hex(key.public().as_bytes()),
+            public_key: quorate_attest::hex(key.public().as_bytes()),
             verifier_key: key.to_string(),
             file: file.map(|path| path.display().to_string()),
         }

@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use quorate_platform::file;
+use quorate_platform::proc::Stat;
 
 /// The interval at which a child checks that the demo still runs.
 const POLL: Duration = Duration::from_millis(250);
@@ -64,10 +64,7 @@ impl Drop for Process {
 
 /// Returns the start time of a live process, which tells it from a later one with the same id.
 fn start_time(pid: u32) -> Option<u64> {
-    let stat = file::read_text(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
-    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
-    fields.next().filter(|state| !matches!(*state, "Z" | "X"))?;
-    fields.nth(18)?.parse().ok()
+    Stat::of(pid).filter(|stat| !stat.has_ended).map(|stat| stat.start)
 }
 
 fn wait_for_exit(pid: u32) {

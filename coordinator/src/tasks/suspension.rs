@@ -16,6 +16,7 @@ use quorate_attest::{
     id::{KeyName, Origin},
     shell,
 };
+use quorate_platform::wait::Wait;
 use quorate_platform::{blocking, pace};
 use quorate_proto::{
     client::Client,
@@ -23,7 +24,7 @@ use quorate_proto::{
 };
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep},
+    time::sleep,
 };
 
 /// The time that the other coordinators get to answer, and the pause between two such rounds.
@@ -251,10 +252,8 @@ impl Suspension {
     /// Ends the suspension, unless another survivor has applied a plan that may count on this one.
     pub(crate) async fn abort(&self) -> Result<(), String> {
         // After a reboot, the agents have yet to say what they know. One that is down prevents no abort.
-        let deadline = Instant::now() + AGENTS_WITHIN;
-        while self.awaited_agent().is_some() && Instant::now() < deadline {
-            sleep(LOOK_EVERY).await;
-        }
+        let wait = Wait::at_most(AGENTS_WITHIN, LOOK_EVERY);
+        while self.awaited_agent().is_some() && wait.again().await {}
         let is_collected = self.progress.borrow().is_collected;
         if let Some(new) = self.successor().filter(|_| is_collected) {
             return Err(format!("another survivor has applied {new}; apply the same plan here"));

@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_platform::file;
+use quorate_platform::{file, proc};
 use walkdir::WalkDir;
 
 use super::procfs::{self, Running};
@@ -137,28 +137,24 @@ impl Sample {
 
     fn add_process(&mut self, pid: i32) {
         let mut sockets = 0;
-        for entry in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
-            let path = entry.path();
+        for path in proc::entries(format!("/proc/{pid}/fd")) {
             let (Ok(target), Ok(metadata)) = (fs::read_link(&path), path.metadata()) else {
                 continue;
             };
             sockets += usize::from(metadata.file_type().is_socket());
-            let is_output = matches!(entry.file_name().to_str(), Some("1" | "2"));
+            let is_output = matches!(proc::number::<u32>(&path), Some(1 | 2));
             let is_known = self.files.contains_key(&(metadata.dev(), metadata.ino()));
             if (is_output || !is_known) && !target.ancestors().take(2).any(is_idle) {
                 self.add_file(path, &metadata, true);
             }
         }
-        if let Ok(limits) = file::read_text(format!("/proc/{pid}/limits"), file::SYSTEM_BYTES_MAX) {
+        if let Some(limit) = proc::value(format!("/proc/{pid}/limits"), "Max open files") {
             // A hung server closes nothing, so the clients that gave up on it also fill its limit.
-            self.exhausted_limit = exhausted_limit(&limits, sockets)
+            self.exhausted_limit = exhausted_limit(limit, sockets)
                 .filter(|_| procfs::abandoned_connections(pid) < sockets / 2)
                 .or(self.exhausted_limit);
         }
-        let counters = file::read_text(format!("/proc/{pid}/io"), file::LINE_BYTES_MAX);
-        let counters = counters.unwrap_or_default();
-        let counter =
-            |key: &str| counters.lines().find_map(|it| it.strip_prefix(key)?.parse().ok());
+        let counter = |key| proc::value(format!("/proc/{pid}/io"), key);
         self.read.insert(pid, ["rchar: ", "read_bytes: "].map(|key| counter(key).unwrap_or(0)));
     }
 
@@ -190,10 +186,8 @@ impl Sample {
     }
 }
 
-/// Returns the soft limit of open files in `limits`, if `sockets` may leave no room for a client.
-fn exhausted_limit(limits: &str, sockets: usize) -> Option<usize> {
-    let values = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    let limit: usize = values.split_whitespace().next()?.parse().ok()?;
+/// Returns the soft `limit` of open files, if `sockets` may leave no room for a client.
+fn exhausted_limit(limit: usize, sockets: usize) -> Option<usize> {
     (sockets > limit.saturating_sub(RESERVED_FILES).max(limit / 2)).then_some(limit)
 }
 
@@ -291,8 +285,7 @@ mod tests {
         for (soft, sockets, expected) in
             [(1024, 874, Some(1024)), (1024, 800, None), (128, 20, None), (0, 0, None)]
         {
-            let limits = format!("Max processes  9  9\nMax open files  {soft}  4096  files\n");
-            assert_eq!(exhausted_limit(&limits, sockets), expected, "{sockets} of {soft}");
+            assert_eq!(exhausted_limit(soft, sockets), expected, "{sockets} of {soft}");
         }
     }
 }

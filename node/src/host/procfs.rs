@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::BufReader;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use quorate_platform::{blocking, file, pace};
+use quorate_platform::uptime::Uptime;
+use quorate_platform::{blocking, file, pace, proc, wait};
 
 /// The length of a clock tick in `/proc`, which Linux fixes at 100 Hz.
 const TICK_MS: u64 = 10;
 /// The states of a listening and a half-closed socket in `/proc/net/tcp`.
-const LISTEN: &str = "0A";
-const CLOSE_WAIT: &str = "08";
+const LISTEN: u8 = 0x0A;
+const CLOSE_WAIT: u8 = 0x08;
 /// The longest wait for a process to finish an `exec`, on an idle host.
 const EXEC_MAX: Duration = Duration::from_millis(500);
 /// An environment of up to this size is read in one call, so that an `exec` cannot cut it short.
@@ -51,9 +52,7 @@ impl Running {
 
     /// Returns the time since its start.
     pub(crate) fn age(self) -> Option<Duration> {
-        let uptime = file::read_text("/proc/uptime", file::LINE_BYTES_MAX).ok()?;
-        let seconds = uptime.split_whitespace().next()?.parse().ok()?;
-        Some(Duration::try_from_secs_f64(seconds).ok()?.saturating_sub(self.after_boot()))
+        Some(Uptime::system().now().ok()?.saturating_sub(self.after_boot()))
     }
 
     /// Returns the time from boot to its start.
@@ -70,33 +69,20 @@ pub(crate) struct Stat {
     pub(crate) group: i32,
     /// Whether a signal or a debugger has stopped it.
     pub(crate) is_paused: bool,
-    has_ended: bool,
     state: char,
 }
 
 /// Reads the status of `pid`, unless it has ended.
 pub(crate) fn stat(pid: i32) -> Option<Stat> {
-    read_stat(pid).filter(|stat| !stat.has_ended)
+    let proc::Stat { start, parent, group, state, .. } =
+        proc::Stat::of(pid).filter(|it| !it.has_ended)?;
+    let is_paused = matches!(state, 'T' | 't');
+    Some(Stat { running: Running { pid, start }, parent, group, is_paused, state })
 }
 
 /// Returns the process `pid`, even if it has ended and waits to be reaped.
 pub(crate) fn unreaped(pid: i32) -> Option<Running> {
-    read_stat(pid).map(|stat| stat.running)
-}
-
-fn read_stat(pid: i32) -> Option<Stat> {
-    let text = file::read(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    // The command's name is in brackets and may contain anything: read after the last bracket.
-    let mut fields = text.rsplit_once(')')?.1.split_ascii_whitespace();
-    let state = fields.next()?;
-    let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    // The first thread becomes a zombie before the others have ended and released ports and locks.
-    let has_threads = fields.nth(14)?.parse::<u64>().ok()? > 1;
-    let running = Running { pid, start: fields.nth(1)?.parse().ok()? };
-    let is_paused = matches!(state, "T" | "t");
-    let has_ended = !has_threads && matches!(state, "Z" | "X");
-    Some(Stat { running, parent, group, is_paused, has_ended, state: state.chars().next()? })
+    proc::Stat::of(pid).map(|stat| Running { pid, start: stat.start })
 }
 
 /// Returns the process `pid`, unless it has ended.
@@ -111,14 +97,12 @@ pub(crate) fn is_frozen(pid: i32) -> bool {
 
 /// Returns the state of each thread of `pid`, as its letter in proc_pid_stat(5).
 pub(crate) fn thread_states(pid: i32) -> Vec<char> {
-    let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    let threads = entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?));
-    threads.map(|thread| thread.state).collect()
+    let threads = proc::entries(format!("/proc/{pid}/task"));
+    threads.filter_map(|thread| Some(stat(proc::number(&thread)?)?.state)).collect()
 }
 
 pub(crate) fn all() -> impl Iterator<Item = Stat> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?))
+    proc::entries("/proc").filter_map(|entry| stat(proc::number(&entry)?))
 }
 
 /// Returns whether the environment of `pid` contains `entry`, written `NAME=value`.
@@ -144,31 +128,16 @@ pub(crate) fn command_line(pid: i32) -> Vec<String> {
     String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect()
 }
 
-/// The program in a process's memory.
-#[derive(Debug, Clone, Copy)]
-struct Image {
-    /// False during an `exec`.
-    is_loaded: bool,
-    has_environment: bool,
-}
-
 /// Reads the image of `pid`; `None` for a kernel thread and for a process that is ending.
-fn image(pid: i32) -> Option<Image> {
-    let text = file::read(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
-    // By its number in proc_pid_stat(5).
-    let field = |number: usize| fields.get(number - 3).copied();
-    let (size, code, environment) = (field(23)?, field(26)?, (field(50)?, field(51)?));
-    let image = Image { is_loaded: code != "0", has_environment: environment.0 != environment.1 };
-    (size != "0").then_some(image)
+fn image(pid: i32) -> Option<proc::Stat> {
+    proc::Stat::of(pid).filter(|stat| stat.has_memory)
 }
 
 /// Reads a file that is empty during an `exec`, and waits while the image says that more `is_due`.
 ///
 /// The wait blocks only the calling task. A process that was missed would be started twice, or be
 /// taken for stopped.
-fn read_after_exec(pid: i32, name: &str, is_due: fn(Image) -> bool) -> Vec<u8> {
+fn read_after_exec(pid: i32, name: &str, is_due: fn(proc::Stat) -> bool) -> Vec<u8> {
     let read = || {
         let read = fs::File::open(format!("/proc/{pid}/{name}")).and_then(|open| {
             file::read_from(BufReader::with_capacity(WHOLE_BYTES, open), file::SYSTEM_BYTES_MAX)
@@ -176,30 +145,18 @@ fn read_after_exec(pid: i32, name: &str, is_due: fn(Image) -> bool) -> Vec<u8> {
         let Ok(bytes) = read else { return Some(Vec::new()) };
         (!bytes.is_empty() || !image(pid).is_some_and(is_due)).then_some(bytes)
     };
-    let wait = || {
-        let end = Instant::now() + pace::stretch(EXEC_MAX);
-        loop {
-            std::thread::sleep(Duration::from_millis(1));
-            // Taken first, so that a pause of the agent does not end the wait on an old reading.
-            let is_late = Instant::now() >= end;
-            let bytes = read();
-            if bytes.is_some() || is_late {
-                return bytes.unwrap_or_default();
-            }
-        }
-    };
-    read().unwrap_or_else(|| blocking::in_place(wait))
+    let wait = || wait::poll(pace::stretch(EXEC_MAX), Duration::from_millis(1), read);
+    read().or_else(|| blocking::in_place(wait)).unwrap_or_default()
 }
 
 /// Returns how long the living threads of `pid` and of its descendants have waited for a CPU.
 pub(crate) fn cpu_wait(pid: i32) -> Duration {
     let (mut processes, mut left, mut waited) = (vec![pid], THREADS_MAX, Duration::ZERO);
     while let Some(pid) = processes.pop() {
-        let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-        for thread in threads.take(left) {
+        for thread in proc::entries(format!("/proc/{pid}/task")).take(left) {
             left -= 1;
             let read = |name: &str| {
-                file::read_text(thread.path().join(name), file::LINE_BYTES_MAX).unwrap_or_default()
+                file::read_text(thread.join(name), file::LINE_BYTES_MAX).unwrap_or_default()
             };
             let (schedule, children) = (read("schedstat"), read("children"));
             let nanos = schedule.split_whitespace().nth(1).and_then(|it| it.parse().ok());
@@ -212,9 +169,7 @@ pub(crate) fn cpu_wait(pid: i32) -> Duration {
 
 /// Returns the time of the boot by the current wall clock, rounded down to a second.
 pub(crate) fn boot_time() -> Option<SystemTime> {
-    let text = file::read_text("/proc/stat", file::SYSTEM_BYTES_MAX).ok()?;
-    let seconds = text.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
-    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
+    SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(proc::value("/proc/stat", "btime ")?))
 }
 
 /// Returns whether `pid` holds a TCP socket that listens at `authority`, written `host:port`. For a
@@ -230,48 +185,22 @@ pub(crate) fn listens(pid: i32, authority: &str) -> bool {
 
 /// Returns whether `pid` holds a TCP socket that listens at an address which `is_wanted`.
 pub(crate) fn listens_at(pid: i32, is_wanted: &dyn Fn(SocketAddr) -> bool) -> bool {
-    sockets_in(pid, LISTEN, is_wanted).next().is_some()
+    count_sockets(pid, LISTEN, is_wanted) > 0
 }
 
 /// Counts the connections that their other end has closed, and that `pid` still keeps open.
 pub(crate) fn abandoned_connections(pid: i32) -> usize {
-    sockets_in(pid, CLOSE_WAIT, &|_| true).count()
+    count_sockets(pid, CLOSE_WAIT, &|_| true)
 }
 
-/// Returns the process's TCP sockets that are in `state` and have a wanted local address.
-fn sockets_in(
-    pid: i32,
-    state: &str,
-    is_wanted: &dyn Fn(SocketAddr) -> bool,
-) -> impl Iterator<Item = PathBuf> + use<> {
-    let socket = |line: &str| {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let local = socket_address(fields.get(1).filter(|_| fields.get(3) == Some(&state))?)?;
-        let inode = fields.get(9).filter(|_| is_wanted(local))?;
-        Some(PathBuf::from(format!("socket:[{inode}]")))
-    };
-    let mut sockets = BTreeSet::new();
-    for table in ["tcp", "tcp6"] {
-        let text = file::read_text(format!("/proc/{pid}/net/{table}"), file::SYSTEM_BYTES_MAX);
-        sockets.extend(text.unwrap_or_default().lines().filter_map(socket));
-    }
-    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    let links = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
-    links.filter(move |link| sockets.contains(link))
-}
-
-/// Parses an address of `/proc/net/tcp`: 32-bit words in the host's byte order, then the port.
-fn socket_address(text: &str) -> Option<SocketAddr> {
-    let (words, port) = text.split_once(':')?;
-    let mut bytes = Vec::new();
-    for at in (0..words.len()).step_by(8) {
-        bytes.extend(u32::from_str_radix(words.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
-    }
-    let ip = match <[u8; 4]>::try_from(bytes.as_slice()) {
-        Ok(four) => IpAddr::from(four),
-        Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
-    };
-    Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+/// Counts the process's TCP sockets that are in `state` and have a wanted local address.
+fn count_sockets(pid: i32, state: u8, is_wanted: &dyn Fn(SocketAddr) -> bool) -> usize {
+    let wanted =
+        proc::sockets(pid).into_iter().filter(|it| it.state == state && is_wanted(it.local));
+    let links =
+        BTreeSet::from_iter(wanted.map(|it| PathBuf::from(format!("socket:[{}]", it.inode))));
+    let open = proc::entries(format!("/proc/{pid}/fd")).flat_map(fs::read_link);
+    open.filter(|link| links.contains(link)).count()
 }
 
 #[cfg(test)]

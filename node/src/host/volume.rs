@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_platform::file;
+use quorate_platform::proc::{self, Mount};
 
 /// Databases allocate their logs in segments of up to this size, and so fail before the last byte is used.
 const SEGMENT_BYTES: u64 = 64 << 20;
@@ -31,8 +31,8 @@ impl Volume {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let inside = entries.take(ENTRIES_MAX).map(|entry| entry.path());
         let own = directory.ancestors().find(|path| path.exists()).map(Path::to_owned);
-        let mounts = file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX);
-        let (mounts, mut devices) = (mounts.unwrap_or_default(), std::collections::BTreeSet::new());
+        let mounts = proc::mounts("self").unwrap_or_default();
+        let mut devices = std::collections::BTreeSet::new();
         let measure = |path: PathBuf| {
             let folder =
                 path.metadata().ok().filter(|it| it.is_dir() && devices.insert(it.dev()))?;
@@ -67,13 +67,9 @@ impl Volume {
 
 /// Returns whether the file system of `path` is itself read-only, as after an I/O error. The flag of
 /// its mount says nothing, because the agent's unit sees nearly every mount as read-only.
-fn is_read_only(mounts: &str, path: &Path) -> bool {
-    let above = mounts.lines().filter_map(|line| {
-        let point = line.split(' ').nth(4)?.replace("\\040", " ");
-        path.starts_with(&point).then_some((point.len(), line.rsplit(' ').next()?))
-    });
-    let options = above.max_by_key(|(length, _)| *length).map_or("", |(_, options)| options);
-    options.split(',').any(|option| matches!(option, "ro" | "emergency_ro"))
+fn is_read_only(mounts: &[Mount], path: &Path) -> bool {
+    let above = mounts.iter().filter(|mount| path.starts_with(&mount.path));
+    above.max_by_key(|mount| mount.path.as_os_str().len()).is_some_and(|it| it.is_volume_read_only)
 }
 
 #[cfg(test)]
@@ -84,6 +80,7 @@ mod tests {
     fn a_read_only_view_of_a_writable_file_system_is_no_fault() {
         let mounts = "1 0 8:1 / / ro,relatime - ext4 /dev/sda1 rw,errors=remount-ro\n\
                       2 1 8:2 / /my\\040data rw,relatime shared:1 - ext4 /dev/sda2 ro\n";
+        let mounts = &Vec::from_iter(mounts.lines().filter_map(|it| Mount::parse(it.as_bytes())));
         assert!(!is_read_only(mounts, Path::new("/var/lib/member")));
         assert!(is_read_only(mounts, Path::new("/my data/member")));
     }

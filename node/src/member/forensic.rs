@@ -16,6 +16,7 @@ use std::time::Duration;
 use glob::Pattern;
 use quorate_attest::id::Digest;
 use quorate_platform::file;
+use quorate_platform::proc;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use thiserror::Error;
@@ -255,11 +256,7 @@ pub(crate) fn put_back(
 /// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
 pub(crate) fn is_movable(directory: &Path) -> bool {
     let parent = directory.join("..");
-    let mounts =
-        file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
-    let real = directory.canonicalize().unwrap_or_default().to_string_lossy().replace(' ', "\\040");
-    let is_mounted = mounts.lines().any(|line| line.split(' ').nth(4) == Some(real.as_str()));
-    !is_mounted
+    !proc::is_mount_point(&directory.canonicalize().unwrap_or_default())
         && !directory.is_symlink()
         && !directory.join(LOST_AND_FOUND).exists()
         && may(&parent, Access::WRITE_OK).is_ok()

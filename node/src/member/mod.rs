@@ -22,4 +22,5 @@ pub(crate) mod systemd_unit;
 pub(crate) mod text;
 pub(crate) mod undo_timer;
 pub(crate) mod unit_environment;
-pub(crate) mod wait;
+
+pub(crate) use quorate_platform::wait;

@@ -58,7 +58,7 @@ impl Playbook {
         {
             return Ok(Ok((playbook, text.to_owned())));
         }
-        let text = file::tidy(&file::decode(bytes)?);
+        let text = file::tidy(&file::decode(&bytes)?);
         Ok(Self::parse(&text).map(|playbook| (playbook, text)))
     }
 

@@ -162,8 +162,14 @@ fn inline(name: &str, pairs: &[(&str, Option<&String>)]) -> String {
 }
 
 /// Quotes `text` as a TOML string.
-pub(crate) fn quoted(text: &str) -> String {
-    toml::Value::String(text.to_owned()).to_string()
+#[must_use]
+pub fn quoted(text: &str) -> String {
+    toml::Value::from(text).to_string()
+}
+
+/// Formats `words` as a TOML array of strings.
+pub fn array(words: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    toml::Value::Array(words.into_iter().map(|word| word.as_ref().into()).collect()).to_string()
 }
 
 pub(crate) fn url(is_tls: bool, address: impl std::fmt::Display) -> String {

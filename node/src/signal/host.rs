@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_platform::file;
+use quorate_platform::{file, proc};
 
 use crate::action::Measure;
 
@@ -24,9 +24,10 @@ pub(super) fn measure(
         let used = it.f_blocks.saturating_sub(it.f_bfree);
         percent(used, used.saturating_add(it.f_bavail))
     });
-    let memory = kib("/proc/meminfo", "MemTotal:").zip(kib("/proc/meminfo", "MemAvailable:"));
+    let kib = |key| proc::value::<u64>("/proc/meminfo", key);
+    let memory = kib("MemTotal:").zip(kib("MemAvailable:"));
     let memory = memory.and_then(|(total, left)| percent(total.saturating_sub(left), total));
-    let resident = pid.and_then(|pid| kib(&format!("/proc/{pid}/status"), "VmRSS:"));
+    let resident = pid.and_then(|pid| proc::value::<u64>(format!("/proc/{pid}/status"), "VmRSS:"));
     let times = cpu_times();
     let load = times.zip(before).and_then(|((busy, total), (was_busy, was_total))| {
         percent(busy.saturating_sub(was_busy), total.saturating_sub(was_total))
@@ -46,11 +47,6 @@ pub(super) fn measure(
 
 fn percent(part: u64, whole: u64) -> Option<u64> {
     part.saturating_mul(100).checked_div(whole)
-}
-
-fn kib(path: &str, key: &str) -> Option<u64> {
-    let text = file::read_text(path, file::TEXT_BYTES_MAX).ok()?;
-    text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
 }
 
 fn cpu_times() -> Option<CpuTimes> {

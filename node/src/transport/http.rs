@@ -8,6 +8,7 @@ use std::io;
 
 use futures::future::BoxFuture;
 use http::HeaderMap;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
 use super::failure::{causes, root_cause, tls_cause};
@@ -203,16 +204,9 @@ impl HttpAddress {
 
     /// Returns the same server with `segment` added to the path, percent-encoded.
     pub(crate) fn child(&self, segment: &str) -> Self {
-        let mut path = self.path.trim_end_matches('/').to_owned();
-        path.push('/');
-        for byte in segment.bytes() {
-            if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_') {
-                path.push(char::from(byte));
-            } else {
-                path.push_str(&format!("%{byte:02X}"));
-            }
-        }
-        self.at(&path)
+        const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+        let segment = utf8_percent_encode(segment, ESCAPED);
+        self.at(&format!("{}/{segment}", self.path.trim_end_matches('/')))
     }
 }
 

@@ -12,6 +12,7 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let bytes = read_file(path)?;
     let mode = fs::metadata(path).map_err(|e| e.to_string())?.mode() & 0o777;
     key_file::check_secret_mode(mode)?;
+    // A member's own commands may read the same file, so it is not decoded like one that only Quorate reads.
     let text = std::str::from_utf8(&bytes).map_err(|_| "it is not UTF-8; save it as plain text")?;
     let secret = text.trim_start_matches('\u{feff}').trim_end();
     if secret.is_empty() {
@@ -28,8 +29,5 @@ pub(super) fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     if !metadata.is_file() || metadata.len() > file::PEM_BYTES_MAX {
         return Err("it is not a regular file of at most 4 MiB; check the path".into());
     }
-    file::read(path, file::PEM_BYTES_MAX)
-        .map(file::without_mark)
-        .map(Zeroizing::new)
-        .map_err(unreadable)
+    file::read(path, file::PEM_BYTES_MAX).map(Zeroizing::new).map_err(unreadable)
 }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use quorate_platform::file::tidy_pem;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
@@ -34,11 +35,11 @@ impl Tls {
         };
         let chain = certificates("tls.certificate", certificate)?;
         let refuse = |why: String| AccessInvalid::file("tls.key", file, why);
+        let pem = tidy_pem(&secret::read_file(file).map_err(refuse)?);
         // The parser's own error may quote the file.
-        let key = PrivateKeyDer::from_pem_slice(&secret::read_file(file).map_err(refuse)?)
-            .map_err(|_| {
-                refuse("it holds no unencrypted PEM key; convert it with `openssl pkey`".into())
-            })?;
+        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| {
+            refuse("it holds no unencrypted PEM key; convert it with `openssl pkey`".into())
+        })?;
         builder.with_client_auth_cert(chain, key).map_err(|error| {
             refuse(format!(
                 "it cannot be used with tls.certificate ({error}); name an X.509 version 3 \
@@ -76,7 +77,8 @@ fn certificates(
     file: &Path,
 ) -> Result<Vec<CertificateDer<'static>>, AccessInvalid> {
     let pem = secret::read_file(file).map_err(|why| AccessInvalid::file(key, file, why))?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    let found: Result<Vec<_>, _> =
+        CertificateDer::pem_slice_iter(tidy_pem(&pem).as_bytes()).collect();
     found.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
         let why = "it holds no PEM certificate; check the path, or convert it with `openssl x509`";
         AccessInvalid::file(key, file, why)

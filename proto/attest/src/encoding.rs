@@ -15,6 +15,12 @@ pub fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
 }
 
+/// Decodes what [`hex`] gives.
+#[must_use]
+pub fn unhex(text: &str) -> Option<Vec<u8>> {
+    HEXLOWER.decode(text.as_bytes()).ok()
+}
+
 /// Writes what [`hex`] gives, without the heap.
 pub(crate) fn write_hex<const N: usize>(
     f: &mut fmt::Formatter<'_>,

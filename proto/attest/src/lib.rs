@@ -95,5 +95,5 @@ pub mod watch;
 mod word;
 pub mod wording;
 
-pub use encoding::hex;
+pub use encoding::{hex, unhex};
 pub use ladder::terms;

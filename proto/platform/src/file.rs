@@ -11,8 +11,9 @@ mod saved;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use encoding_rs::UTF_8;
 use rustix::fs::Access;
 
 pub use self::replace::{Replace, create_private, give_to_owner, replace, sync_directory};
@@ -61,17 +62,17 @@ pub fn read_from(source: impl Read, max: u64) -> io::Result<Vec<u8>> {
     fill(Vec::new(), source, max)
 }
 
-/// Reads a UTF-8 file that a program wrote.
+/// Reads a UTF-8 file that a program wrote, exactly as it is.
 ///
 /// # Errors
 /// As [`read`], or [`ErrorKind::InvalidData`].
 pub fn read_text(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
-    utf8(read(path, max)?)
+    String::from_utf8(read(path, max)?).map_err(|why| invalid(format!("it is not UTF-8: {why}")))
 }
 
 /// Reads a TOML file that people edit. See [`decode`] and [`tidy`].
 pub fn read_edited(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
-    decode(read(path, max)?).map(|text| tidy(&text))
+    decode(&read(path, max)?).map(|text| tidy(&text))
 }
 
 /// Repairs what copying and pasting does to TOML: a code fence around the text, carriage returns
@@ -102,30 +103,26 @@ pub fn tidy(text: &str) -> String {
 ///
 /// # Errors
 /// [`ErrorKind::InvalidData`] for any other encoding, which cannot be told apart safely.
-pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
-        let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
-        text.ok_or_else(|| invalid("it is damaged UTF-16; save it as UTF-8".to_owned()))
-    };
-    let text = match bytes.get(..2) {
-        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes)?,
-        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes)?,
-        Some(_) | None => utf8(bytes)?,
-    };
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
+    let (text, is_malformed) = decode_lossy(bytes);
+    if is_malformed {
+        let line = text.chars().take_while(|c| *c != '\u{fffd}').filter(|c| *c == '\n').count() + 1;
+        return Err(invalid(format!("line {line} is not UTF-8; save the file as UTF-8")));
+    }
+    // UTF-16 without its mark.
     if text.contains('\0') {
         return Err(invalid("it contains NUL bytes; save it as UTF-8 text".to_owned()));
     }
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    Ok(text)
 }
 
-/// Drops a leading UTF-8 byte-order mark, which would hide the first line of a PEM file.
+/// Decodes like [`decode`], but replaces what is malformed, and also returns whether anything was.
+///
+/// Alone, it suits files whose comments may be in a legacy encoding: PEM, and another program's settings.
 #[must_use]
-pub fn without_mark(mut bytes: Vec<u8>) -> Vec<u8> {
-    if bytes.starts_with("\u{feff}".as_bytes()) {
-        bytes.drain(..3);
-    }
-    bytes
+pub fn decode_lossy(bytes: &[u8]) -> (String, bool) {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    (text.into_owned(), is_malformed)
 }
 
 /// Checks that `directory` accepts a new file: writes one block, fsyncs it, and removes it.
@@ -160,17 +157,17 @@ pub fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
+/// Returns `path` with `suffix` added to its name.
+#[must_use]
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
 fn fill(mut bytes: Vec<u8>, source: impl Read, max: u64) -> io::Result<Vec<u8>> {
     source.take(max.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max { Err(too_large(max)) } else { Ok(bytes) }
-}
-
-fn utf8(bytes: Vec<u8>) -> io::Result<String> {
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = valid.split(|byte| *byte == b'\n').count();
-        invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))
-    })
 }
 
 fn invalid(message: String) -> io::Error {
@@ -180,4 +177,24 @@ fn invalid(message: String) -> io::Error {
 fn too_large(max: u64) -> io::Error {
     let message = format!("has more than {max} bytes; check that the path names the right file");
     io::Error::new(ErrorKind::FileTooLarge, message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_decoded_as_editors_save_it_or_refused_with_its_cause() {
+        let units = || "\u{feff}a\r\né".encode_utf16();
+        let little = Vec::from_iter(units().flat_map(u16::to_le_bytes));
+        let big = Vec::from_iter(units().flat_map(u16::to_be_bytes));
+        for saved in [&little[..], &big, "\u{feff}a\r\né".as_bytes()] {
+            assert_eq!(decode(saved).unwrap(), "a\r\né");
+        }
+        let refused: [(&[u8], &str); 3] =
+            [(b"a\n\xe9", "line 2"), (&little[..9], "line 2"), (&little[2..8], "NUL bytes")];
+        for (saved, cause) in refused {
+            assert!(decode(saved).unwrap_err().to_string().contains(cause), "{saved:?}");
+        }
+    }
 }

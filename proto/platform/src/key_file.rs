@@ -53,8 +53,8 @@ pub enum KeyFileError {
     DirectoryOpenToOthers { path: PathBuf, mode: u32 },
     #[error("{}: has more than {SECRET_BYTES_MAX} bytes", path.display())]
     TooLarge { path: PathBuf },
-    /// Not ASCII or UTF-8.
-    #[error("{}: is not text", path.display())]
+    /// Neither UTF-8, nor UTF-16 with a byte-order mark.
+    #[error("{}: is not text; save it as UTF-8", path.display())]
     NotText { path: PathBuf },
     #[error("{}: holds no usable key", path.display())]
     Key { path: PathBuf, source: KeyError },
@@ -83,17 +83,13 @@ pub fn load(path: &Path) -> Result<SecretKey, KeyFileError> {
 /// Returns the path of the verifier key for the key file `path`.
 #[must_use]
 pub fn vkey_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".vkey");
-    PathBuf::from(name)
+    file::with_suffix(path, ".vkey")
 }
 
 /// Returns the path of the marker that says that the key at `path` has never had a store.
 #[must_use]
 pub fn unused_path(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".unused");
-    PathBuf::from(name)
+    file::with_suffix(path, ".unused")
 }
 
 /// Marks the key at `path` as one that may get an empty store or journal, once.
@@ -129,8 +125,8 @@ pub fn create_secret(path: &Path, bytes: &[u8]) -> Result<(), KeyFileError> {
 /// # Errors
 /// The file is not private to this user, too large or not text.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
-    std::str::from_utf8(&read_private(path)?)
-        .map(|text| Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
+    file::decode(&read_private(path)?)
+        .map(Zeroizing::new)
         .map_err(|_| KeyFileError::NotText { path: path.to_owned() })
 }
 

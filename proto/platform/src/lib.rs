@@ -7,7 +7,8 @@
 //! * [`state_file`]: small files with a version, a checksum and a stated meaning of damage.
 //! * [`settings`]: a daemon's configuration file, and its overrides.
 //! * [`blocking`], [`task`]: blocking work and spawned tasks.
-//! * [`uptime`]: the time since this host booted.
+//! * [`proc`], [`uptime`]: processes, sockets and mounts, and the time since this host booted.
+//! * [`wait`]: polling until a deadline.
 //! * [`pace`]: how slow this host is, and deadlines that allow for it.
 
 pub mod authority;
@@ -17,9 +18,11 @@ pub mod guard;
 pub mod identity;
 pub mod key_file;
 pub mod pace;
+pub mod proc;
 pub mod resolve;
 pub mod settings;
 pub mod state_file;
 pub mod task;
 pub mod tls;
 pub mod uptime;
+pub mod wait;

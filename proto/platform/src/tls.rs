@@ -7,6 +7,7 @@
 //! Where a charter pins an authority for each party, a certificate counts only if its owner's
 //! authority issued it: see [`TlsMaterial::follow_charter`].
 
+mod checked;
 pub(crate) mod info;
 mod pins;
 mod renewal;
@@ -25,6 +26,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
+pub use self::checked::CheckedServer;
 pub use self::info::CertificateInfo;
 pub use self::pins::authority_digest;
 pub use self::renewal::{CertificateRefused, Renewal};

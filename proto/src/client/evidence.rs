@@ -1,6 +1,7 @@
 //! The methods of the `Evidence` service.
 
 use quorate_attest::id::Digest;
+use tokio::task::JoinSet;
 
 use super::sender::sender;
 use super::{CallError, Client, Route};
@@ -30,34 +31,42 @@ impl Client {
     /// # Errors
     /// `UNKNOWN_RECORD` if a coordinator answered and none has it; otherwise the last failure.
     pub async fn get_evidence(&self, digest: &Digest) -> Result<Vec<u8>, CallError> {
-        let mut calls = tokio::task::JoinSet::new();
-        for id in self.endpoints().map(|endpoint| endpoint.id) {
-            let client = self.clone();
+        let ask = |client: Self, id| {
             let message = pb::GetEvidenceRequest { digest: digest.to_string() };
-            calls.spawn(async move {
-                let send = sender!(
-                    EvidenceClient.get_evidence(GetEvidenceRequest) -> GetEvidenceResponse
-                );
-                client.call(Route::Only(id), "", message, send).await
-            });
-        }
-        let is_unknown = |error: &CallError| {
-            error.problem().is_some_and(|problem| problem.code() == ErrorCode::UnknownRecord)
+            let send =
+                sender!(EvidenceClient.get_evidence(GetEvidenceRequest) -> GetEvidenceResponse);
+            async move { Ok(client.call(Route::Only(id), "", message, send).await?.evidence) }
         };
-        let mut failure = None;
+        let is_unknown = |problem: &Problem| problem.code() == ErrorCode::UnknownRecord;
+        self.first_matching(digest, ask, is_unknown, "returned the evidence").await
+    }
+
+    /// Asks all coordinators at once, and returns the first bytes that have `digest`. Otherwise it
+    /// returns the first refusal that `is_telling`, or else the last failure.
+    pub(super) async fn first_matching<F>(
+        &self,
+        digest: &Digest,
+        ask: impl Fn(Self, u64) -> F,
+        is_telling: fn(&Problem) -> bool,
+        what: &str,
+    ) -> Result<Vec<u8>, CallError>
+    where
+        F: Future<Output = Result<Vec<u8>, CallError>> + Send + 'static,
+    {
+        let mut calls = JoinSet::from_iter(self.endpoints().map(|it| ask(self.clone(), it.id)));
+        let mut failure: Option<CallError> = None;
         while let Some(answer) = calls.join_next().await {
             match answer {
-                Ok(Ok(answer)) if Digest::of(&answer.evidence) == *digest => {
-                    return Ok(answer.evidence);
+                Ok(Ok(bytes)) if Digest::of(&bytes) == *digest => return Ok(bytes),
+                Ok(Err(error)) => {
+                    failure =
+                        failure.filter(|it| it.problem().is_some_and(is_telling)).or(Some(error));
                 }
-                Ok(Err(error)) => failure = Some(failure.filter(is_unknown).unwrap_or(error)),
                 Ok(Ok(_)) | Err(_) => {}
             }
         }
-        Err(failure.unwrap_or_else(|| {
-            let what = format!("no coordinator returned the evidence {digest}");
-            let problem = Problem::new(ErrorCode::UnknownRecord, what).with("digest", digest);
-            CallError::Refused(Box::new(problem))
-        }))
+        let what = format!("no coordinator {what} {digest}");
+        let problem = Problem::new(ErrorCode::UnknownRecord, what).with("digest", digest);
+        Err(failure.unwrap_or_else(|| CallError::Refused(Box::new(problem))))
     }
 }

@@ -8,9 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::sender::sender;
 use super::{CallError, Client, Route};
-use crate::error_code::ErrorCode;
 use crate::pb::v1::{self as pb, Consistency};
-use crate::problem::Problem;
 
 /// A fresh request id, UUID v4.
 #[must_use]
@@ -265,35 +263,14 @@ impl Client {
     /// No coordinator has it. The error is the last response, and names the agent that holds the
     /// record if any coordinator knew.
     pub async fn get_record(&self, digest: &Digest) -> Result<Vec<u8>, CallError> {
-        let mut calls = tokio::task::JoinSet::new();
-        for id in self.endpoints().map(|endpoint| endpoint.id) {
-            let (client, message) =
-                (self.clone(), pb::GetRecordRequest { digest: digest.to_string() });
-            calls.spawn(async move {
-                let send = sender!(
-                    pb::agents_client::AgentsClient.get_record(GetRecordRequest) -> GetRecordResponse
-                );
-                client.call(Route::Only(id), "", message, send).await
-            });
-        }
-        let mut refused: Option<CallError> = None;
-        while let Some(answer) = calls.join_next().await {
-            match answer {
-                Ok(Ok(answer)) if Digest::of(&answer.record) == *digest => {
-                    return Ok(answer.record);
-                }
-                Ok(Ok(_)) | Err(_) => {}
-                Ok(Err(error)) => {
-                    let tells = |error: &CallError| {
-                        error.problem().is_some_and(|problem| problem.fact("agent").is_some())
-                    };
-                    refused = Some(refused.filter(tells).unwrap_or(error));
-                }
-            }
-        }
-        let what = format!("no coordinator has the record {digest}");
-        let nobody = || Problem::new(ErrorCode::UnknownRecord, what).with("digest", digest);
-        Err(refused.unwrap_or_else(|| CallError::Refused(Box::new(nobody()))))
+        let ask = |client: Self, id| {
+            let message = pb::GetRecordRequest { digest: digest.to_string() };
+            let send = sender!(
+                pb::agents_client::AgentsClient.get_record(GetRecordRequest) -> GetRecordResponse
+            );
+            async move { Ok(client.call(Route::Only(id), "", message, send).await?.record) }
+        };
+        self.first_matching(digest, ask, |it| it.fact("agent").is_some(), "has the record").await
     }
 
     /// Returns the status of one coordinator as it sees itself.

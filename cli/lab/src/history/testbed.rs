@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_ops::clock::now_ms;
+use quorate_platform::wait;
 use quorate_proto::pb::v1::MemberReading;
 use quorate_proto::shell;
 use tokio::sync::Mutex;
@@ -275,13 +276,6 @@ pub(super) fn each<T: Send>(hosts: &[Host], work: impl Fn(Host) -> T + Sync) -> 
 }
 
 /// Repeats `attempt` until it returns a value, for at most `limit`.
-pub(super) fn until<T>(limit: Duration, mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
-    let end = Instant::now() + limit;
-    loop {
-        let value = attempt();
-        if value.is_some() || Instant::now() >= end {
-            return value;
-        }
-        thread::sleep(POLL);
-    }
+pub(super) fn until<T>(limit: Duration, attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    wait::poll(limit, POLL, attempt)
 }

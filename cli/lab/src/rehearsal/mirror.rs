@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_node::app::rehearsal::{SANDBOX_MARK, SandboxPlan};
+use quorate_platform::proc;
 
 use super::rights::{Namespaces, Rights};
 use crate::process::{self, ANNOUNCE, FirstProcess};
 use crate::sandbox::{BASE, DEVICES};
-use crate::view;
 
 const SCRIPT: &str = include_str!("mirror.sh");
 /// The seconds after which a mount is given up, because its server may be gone.
@@ -77,7 +77,7 @@ impl Mirror {
     }
 
     fn mount(&self, agent: &Rights, plan: &SandboxPlan) -> io::Result<()> {
-        let mut mounts = view::mounts(&agent.pid.to_string())?;
+        let mut mounts = proc::mounts(agent.pid)?;
         let is_kernels =
             |path: &Path| ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it));
         mounts.retain(|mount| !mount.is_automatic && !is_kernels(&mount.path));

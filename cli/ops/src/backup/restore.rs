@@ -158,7 +158,7 @@ fn install_files(
 }
 
 fn id_in(config: &[u8]) -> Option<u64> {
-    let text = file::tidy(&file::decode(config.to_vec()).ok()?);
+    let text = file::tidy(&file::decode(config).ok()?);
     text.parse::<toml::Table>().ok()?.get("id")?.as_integer()?.try_into().ok()
 }
 

@@ -6,19 +6,15 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_attest::charter::CoordinatorAddress;
 use quorate_attest::id::ClusterId;
+use quorate_node::profile::{array, quoted};
 
 use super::{Addresses, Deployment, HostPort, Member, RaftTimes};
 
-/// Quotes `text` as a TOML string.
-pub(super) fn quoted(text: &str) -> String {
-    toml::Value::String(text.to_owned()).to_string()
-}
-
 /// Formats a member's probe as a string, or its several probes as a list.
 fn probes(member: &Member) -> String {
-    match member.probe.lines().map(quoted).collect::<Vec<_>>().as_slice() {
-        [one] => one.clone(),
-        several => format!("[{}]", several.join(", ")),
+    match Vec::from_iter(member.probe.lines()).as_slice() {
+        [one] => quoted(one),
+        several => array(several),
     }
 }
 
@@ -165,12 +161,11 @@ pub(crate) fn agent_among(
         file.push_str(&include.access);
         file.push_str(&include.agent_tables);
     } else if !own.command.is_empty() {
-        let words: Vec<String> = own.command.iter().map(|word| quoted(word)).collect();
         let _ = write!(
             file,
             "\n# The process that `restart` stops and starts. No shell is involved.\n\
-             [member_process]\ncommand = [{}]\npid_file = {}\nstable_ms = {}\n",
-            words.join(", "),
+             [member_process]\ncommand = {}\npid_file = {}\nstable_ms = {}\n",
+            array(&own.command),
             quoted(&own.pid_file.to_string_lossy()),
             patience.stable_ms,
         );
@@ -213,11 +208,10 @@ pub(crate) fn contexts_of(
     if let Some((first, _)) = operators.first() {
         line(&mut file, "default", first);
     }
-    let endpoints: Vec<String> =
-        coordinators.iter().map(|(id, one)| quoted(&format!("{id}={}", one.client))).collect();
+    let endpoints = array(coordinators.iter().map(|(id, one)| format!("{id}={}", one.client)));
     for (operator, folder) in operators {
         let _ = writeln!(file, "\n[context.{}]", quoted(operator));
-        let _ = writeln!(file, "endpoints = [{}]", endpoints.join(", "));
+        let _ = writeln!(file, "endpoints = {endpoints}");
         line(&mut file, "identity", folder);
         line(&mut file, "charter", "charter.leaf");
         if let Some(cluster) = cluster {

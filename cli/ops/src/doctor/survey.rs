@@ -7,6 +7,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
+use quorate_platform::wait::Wait;
 use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
     AgentInspection, AgentState, Budget, ClusterReading, Consistency, GetCharterRequest,
@@ -119,9 +120,8 @@ impl CoordinatorSurvey {
             let request = ListBudgetsRequest { cluster: String::new(), consistency };
             survey.budgets = client.list_budgets(request).await.ok().map(|it| it.budgets);
             survey.readings = survey.list_readings(&client).await;
-            let began = Instant::now();
-            while survey.may_be_changing() && began.elapsed() < RENEWAL {
-                tokio::time::sleep(POLL * 2).await;
+            let wait = Wait::at_most(RENEWAL, POLL * 2);
+            while survey.may_be_changing() && wait.again().await {
                 survey.readings = survey.list_readings(&client).await;
             }
             let listed = client.cluster_readings().await;

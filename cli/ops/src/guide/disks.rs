@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
+use quorate_platform::wait::Wait;
 use quorate_proto::planner::Member;
-use tokio::time::Instant;
 
 use super::console::Console;
 use crate::advice::read;
@@ -55,9 +55,7 @@ pub(super) async fn read_disks(
     let proposal = open_draft(draft, charter, identity.key_name())?;
     Box::pin(DryRun::ask(session, charter, &proposal, |_| {})).await?;
 
-    let end = Instant::now() + REPORT_MAX;
-    while !list_due().await?.is_empty() && Instant::now() < end {
-        tokio::time::sleep(LOOK).await;
-    }
+    let wait = Wait::at_most(REPORT_MAX, LOOK);
+    while !list_due().await?.is_empty() && wait.again().await {}
     Ok(true)
 }

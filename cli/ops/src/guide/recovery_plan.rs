@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_attest::charter::Charter;
 use quorate_attest::incarnation::Release;
 use quorate_node::voter::vote::Guard;
+use quorate_platform::wait::Wait;
 use quorate_proto::shell;
 
 use super::confirm::{Danger, Question, confirm_ungated};
@@ -176,9 +177,7 @@ async fn end_actions(
 
 /// Waits briefly for the survivor's agent, so that the first progress line does not call it silent.
 async fn await_survivor(bundle: &Bundle, session: &Session) -> Result<(), Failure> {
-    let (cluster, end) = (bundle.proposal().cluster.as_str(), Instant::now() + AGENT_TIMEOUT);
-    while session.newest_facts(cluster, "").await?.is_empty() && Instant::now() < end {
-        tokio::time::sleep(STARTING_POLL).await;
-    }
+    let (cluster, wait) = (&bundle.proposal().cluster, Wait::at_most(AGENT_TIMEOUT, STARTING_POLL));
+    while session.newest_facts(cluster.as_str(), "").await?.is_empty() && wait.again().await {}
     Ok(())
 }

@@ -374,8 +374,7 @@ fn write_file(
     path: &Path,
     write: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>,
 ) -> Result<(), Failure> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
+    let temporary = file::with_suffix(path, ".new");
     drop(fs::remove_file(&temporary));
     let replace = || -> io::Result<()> {
         let mut out = BufWriter::new(File::create_new(&temporary)?);

@@ -183,8 +183,7 @@ fn unrelated(found: &[(&Path, &Collection)]) -> Option<Failure> {
 }
 
 fn retire(path: &Path) -> Result<(), Failure> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(format!(".used-{}", crate::clock::now_ms()));
+    let name = file::with_suffix(path, &format!(".used-{}", crate::clock::now_ms()));
     match fs::rename(path, name) {
         // Another operator's run shares the directory.
         Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(()),

@@ -11,14 +11,13 @@ use std::time::Duration;
 
 use quorate_attest::id::{Digest, NetworkName};
 use quorate_platform::identity::Role;
-use quorate_platform::tls::coordinator_server_name;
+use quorate_platform::tls::{CheckedServer, coordinator_server_name};
 use quorate_platform::{blocking, key_file, pace};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::ring;
+use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
-use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{ClientConfig, ClientConnection, Error};
 use zeroize::Zeroizing;
 
 use super::keys::key_name;
@@ -78,10 +77,12 @@ pub(crate) fn anonymous(
     keys: &[Digest],
     network: &NetworkName,
 ) -> Result<Client, Failure> {
-    let provider = Arc::new(ring::default_provider());
-    let algorithms = provider.signature_verification_algorithms;
-    let verifier = PinnedKeys { keys: keys.to_vec(), algorithms };
-    let mut config = ClientConfig::builder_with_provider(provider)
+    let keys = keys.to_vec();
+    let verifier = CheckedServer(Box::new(move |certificate, _, _| {
+        let other = || Error::General("its TLS key is not that of --server-key".to_owned());
+        keys.contains(&key_of(certificate)?).then_some(()).ok_or_else(other)
+    }));
+    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| Failure::usage(chain(&error)))?
         .dangerous()
@@ -96,48 +97,4 @@ pub(super) fn client(endpoints: &[Endpoint], transport: &Transport) -> Result<Cl
     Ok(client
         .map_err(|error| Failure::usage(format!("--from: {error}")))?
         .with_deadline(ANSWER_WITHIN))
-}
-
-#[derive(Debug)]
-struct PinnedKeys {
-    keys: Vec<Digest>,
-    algorithms: WebPkiSupportedAlgorithms,
-}
-
-impl ServerCertVerifier for PinnedKeys {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        if !self.keys.contains(&key_of(certificate)?) {
-            return Err(Error::General("its TLS key is not that of --server-key".to_owned()));
-        }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not offered".to_owned()))
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
 }

@@ -3,12 +3,13 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use clap::Args;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_platform::file;
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -138,9 +139,9 @@ fn witness(args: &AdapterArgs, now: &Status) -> Result<Value, String> {
 
 /// An action is effective if the chain grows again and still holds the witnessed block.
 async fn verify(args: &AdapterArgs, request: &Request, mut now: Status) -> Result<Value, String> {
-    let (before, end) = (request.witnessed("height")?, Instant::now() + VERIFY);
-    while now.height <= before && Instant::now() < end {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    let before = request.witnessed("height")?;
+    let wait = Wait::at_most(VERIFY, Duration::from_millis(100));
+    while now.height <= before && wait.again().await {
         now = status(args.member).await?;
     }
     let effect = if json!(hash_at(args, before)?) != request.witness["hash"] {

@@ -439,36 +439,22 @@ fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
 }
 
 fn unknown<'n>(name: &str, names: impl Iterator<Item = &'n str>) -> Rejection {
-    let nearest = names.min_by_key(|known| distance(name, known)).map(ToOwned::to_owned);
+    let nearest = names.min_by_key(|known| strsim::levenshtein(name, known)).map(ToOwned::to_owned);
     Rejection::UnknownTarget { name: name.to_owned(), nearest }
-}
-
-/// Levenshtein's distance: names are at most 63 letters.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = i;
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-        for (j, y) in b.bytes().enumerate() {
-            let (left, above) = (row[j], row[j + 1]);
-            row[j + 1] = (diagonal + usize::from(x != y)).min(left + 1).min(above + 1);
-            diagonal = above;
-        }
-    }
-    row.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::distance;
+    use super::{Rejection, unknown};
 
     #[test]
     fn the_nearest_name_has_the_fewest_changed_letters() {
-        assert_eq!(distance("", "abc"), 3);
-        assert_eq!(distance("neo-1", "neo-1"), 0);
-        assert_eq!(distance("neo-l", "neo-1"), 1);
-        assert_eq!(distance("kitten", "sitting"), 3);
+        for (name, nearest) in
+            [("", "abc"), ("neo-1", "neo-1"), ("neo-l", "neo-1"), ("kitten", "sitting")]
+        {
+            let found = unknown(name, ["neo-22", "sitting", "neo-1", "abc"].into_iter());
+            let nearest = Some(nearest.to_owned());
+            assert_eq!(found, Rejection::UnknownTarget { name: name.to_owned(), nearest });
+        }
     }
 }

@@ -3,10 +3,7 @@
 //! A loopback port is open to every user. Linux lists the owner of each TCP socket, so the board
 //! looks up the client's end of the connection. That needs no token, and works through `ssh -L`.
 
-use std::{
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::{net::SocketAddr, sync::Arc};
 
 use axum::{
     Router,
@@ -15,7 +12,8 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
 };
-use quorate_platform::{blocking, file};
+use quorate_platform::blocking;
+use quorate_platform::proc::{self, Socket};
 
 /// The kernel's list can skip a socket while others come and go.
 const LOOKS: usize = 3;
@@ -52,33 +50,13 @@ async fn check_user(
 
 /// Returns the user whose socket at `client` is connected to `server`. This call blocks.
 fn owner(client: SocketAddr, server: SocketAddr) -> Option<u32> {
-    [("/proc/net/tcp", false), ("/proc/net/tcp6", true)].into_iter().find_map(|(path, is_v6)| {
-        let table = file::read_text(path, file::SYSTEM_BYTES_MAX).ok()?;
-        owner_in(&table, &listed(client, is_v6), &listed(server, is_v6))
-    })
+    owner_in(&proc::sockets("self"), client, server)
 }
 
-fn owner_in(table: &str, client: &str, server: &str) -> Option<u32> {
-    table.lines().find_map(|line| {
-        let [_, local, remote, _, _, _, _, user, _, inode, ..] =
-            Vec::from_iter(line.split_whitespace())[..]
-        else {
-            return None;
-        };
-        // A socket that its process has closed has no inode, and is listed as root's.
-        user.parse().ok().filter(|_| local == client && remote == server && inode != "0")
-    })
-}
-
-/// Spells an address as the kernel does: 32-bit words in the host's byte order, then the port.
-fn listed(address: SocketAddr, is_v6: bool) -> String {
-    let octets = match address.ip() {
-        IpAddr::V4(ip) if is_v6 => ip.to_ipv6_mapped().octets().to_vec(),
-        IpAddr::V4(ip) => ip.octets().to_vec(),
-        IpAddr::V6(ip) => ip.octets().to_vec(),
-    };
-    let word = |it: &[u8]| format!("{:08X}", u32::from_ne_bytes([it[0], it[1], it[2], it[3]]));
-    format!("{}:{:04X}", String::from_iter(octets.chunks_exact(4).map(word)), address.port())
+fn owner_in(sockets: &[Socket], client: SocketAddr, server: SocketAddr) -> Option<u32> {
+    let ends = [client, server].map(|end| SocketAddr::new(end.ip().to_canonical(), end.port()));
+    // A socket that its process has closed has no inode, and is listed as root's.
+    sockets.iter().find(|it| [it.local, it.remote] == ends && it.inode != 0).map(|it| it.user)
 }
 
 #[cfg(test)]
@@ -95,7 +73,12 @@ mod tests {
         let client = stream.local_addr().unwrap();
         let found = (0..LOOKS).find_map(|_| owner(client, server));
         assert_eq!(found, Some(rustix::process::geteuid().as_raw()));
-        let table = "0: S C 01 0:0 0:0 0 1000 0 7\n1: C S 06 0:0 0:0 0 0 0 0\n";
-        assert_eq!(owner_in(table, "C", "S"), None, "the server's end, and a closed one");
+        let accepted = Socket { local: server, remote: client, state: 1, user: 1000, inode: 7 };
+        let closed = Socket { local: client, remote: server, state: 6, user: 0, inode: 0 };
+        assert_eq!(
+            owner_in(&[accepted, closed], client, server),
+            None,
+            "the server's end, and a closed one"
+        );
     }
 }

@@ -260,8 +260,8 @@ fn cursor(page: &Page) -> Result<Option<Cursor>, Status> {
             Ok(Some(Cursor::Leaf(u64::from_be_bytes(index))))
         }
         Some((b'o', digest)) => {
-            let hex: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-            let id = format!("sha256:{hex}").parse().map_err(|_| foreign())?;
+            let id =
+                format!("sha256:{}", quorate_attest::hex(digest)).parse().map_err(|_| foreign())?;
             Ok(Some(Cursor::Open(id)))
         }
         Some(_) => Err(foreign()),
@@ -270,15 +270,7 @@ fn cursor(page: &Page) -> Result<Option<Cursor>, Status> {
 
 fn token(page: &Page, cursor: &Cursor) -> String {
     let bytes: Vec<u8> = match cursor {
-        // The 32 bytes of the digest, from its text.
-        Cursor::Open(id) => {
-            let text = id.to_string();
-            let digits = text.rsplit(':').next().unwrap_or_default().as_bytes();
-            let byte = |pair: &[u8]| {
-                u8::from_str_radix(std::str::from_utf8(pair).unwrap_or_default(), 16).unwrap_or(0)
-            };
-            std::iter::once(b'o').chain(digits.chunks(2).map(byte)).collect()
-        }
+        Cursor::Open(id) => std::iter::once(b'o').chain(*id.digest().as_bytes()).collect(),
         Cursor::Leaf(index) => std::iter::once(b'l').chain(index.to_be_bytes()).collect(),
     };
     page.token(&bytes)

@@ -18,7 +18,7 @@ use quorate_attest::{
     log_time::{CosignTime, LogTime, Span},
     mutant,
 };
-use quorate_platform::file;
+use quorate_platform::uptime::Uptime;
 use tokio::sync::watch;
 
 use self::holdover::Holdover;
@@ -177,8 +177,7 @@ fn millis(span: Duration) -> i64 {
 
 /// Returns the time since boot, which includes the time spent suspended, if the kernel shows it.
 fn uptime() -> Option<Duration> {
-    let text = file::read_text("/proc/uptime", file::LINE_BYTES_MAX).ok()?;
-    Duration::try_from_secs_f64(text.split(' ').next()?.parse().ok()?).ok()
+    Uptime::system().now().ok()
 }
 
 impl fmt::Debug for Clock {

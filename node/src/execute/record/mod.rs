@@ -150,15 +150,12 @@ impl Records {
 
 /// The name under which an earlier record stays.
 fn beside(path: &Path, digest: &Digest) -> PathBuf {
-    let hex: String = digest.as_bytes().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
-    path.with_extension(format!("{hex}.json"))
+    path.with_extension(format!("{}.json", quorate_attest::hex(&digest.as_bytes()[..8])))
 }
 
 /// The mark of a record that every coordinator has.
 fn sent(path: &Path) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(SENT);
-    PathBuf::from(name)
+    file::with_suffix(path, SENT)
 }
 
 /// Moves an earlier record aside, with the mark that it was sent: that one is not the next one's.

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_attest::reading::data::Start;
+use quorate_platform::wait;
 use tokio::sync::watch;
 
 use super::local;
@@ -84,14 +85,7 @@ impl Reader {
 
     /// Waits a moment for the reading. Returns whether it has ended.
     pub(super) fn wait(&self) -> bool {
-        let began = Instant::now();
-        while self.0.borrow().running.is_some() {
-            if began.elapsed() >= PATIENCE {
-                return false;
-            }
-            thread::sleep(POLL);
-        }
-        true
+        wait::poll(PATIENCE, POLL, || self.0.borrow().running.is_none().then_some(())).is_some()
     }
 
     /// Takes the result, if the reading ends in a moment.

@@ -10,15 +10,14 @@ use std::time::Instant;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_platform::identity::Identity;
-use quorate_platform::tls::{TlsError, TlsMaterial, certificates};
+use quorate_platform::tls::{CheckedServer, TlsError, TlsMaterial, certificates};
 use quorate_platform::{file, key_file, resolve};
 use quorate_proto::boot_wait::Wait;
 use quorate_proto::pb::v1::HostReport;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -176,7 +175,7 @@ impl TlsPeers {
         let material = TlsMaterial::new(certificates(certificate)?, key, &certificates(ca)?)?;
         self.charter.iter().for_each(|charter| material.follow_charter(charter));
         let mut config = ClientConfig::clone(&*material.client_config()?);
-        let verifier = AgentVerifier { chain: material.client_verifier()?, agent: agent.clone() };
+        let verifier = only_agent(material.client_verifier()?, agent.clone());
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
         config.alpn_protocols.clear();
         Ok(config)
@@ -211,52 +210,17 @@ fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     connected
 }
 
-/// A verifier that accepts exactly one agent as the server.
+/// Returns a verifier that accepts exactly one agent as the server.
 ///
 /// An agent's certificate has a URI name and the usage `clientAuth`, but no DNS name. So its chain
 /// is verified as a coordinator verifies it, and its URI name takes the place of the host name.
-#[derive(Debug)]
-struct AgentVerifier {
-    chain: Arc<dyn ClientCertVerifier>,
-    agent: KeyName,
-}
-
-impl ServerCertVerifier for AgentVerifier {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        self.chain.verify_client_cert(certificate, intermediates, now)?;
+fn only_agent(chain: Arc<dyn ClientCertVerifier>, agent: KeyName) -> CheckedServer {
+    CheckedServer(Box::new(move |certificate, intermediates, now| {
+        chain.verify_client_cert(certificate, intermediates, now)?;
         match Identity::of_certificate(certificate) {
-            Ok(found) if found.key_name() == self.agent => Ok(ServerCertVerified::assertion()),
+            Ok(found) if found.key_name() == agent => Ok(()),
             Ok(found) => Err(rustls::Error::General(format!("{found} listens there"))),
             Err(why) => Err(rustls::Error::General(why.to_string())),
         }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chain.verify_tls12_signature(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.chain.verify_tls13_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.chain.supported_verify_schemes()
-    }
+    }))
 }

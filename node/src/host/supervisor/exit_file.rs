@@ -20,9 +20,7 @@ const SIGNAL_CODES: i32 = 128;
 pub(super) struct ExitFile(File);
 
 fn beside(pid_file: &Path) -> PathBuf {
-    let mut path = pid_file.as_os_str().to_owned();
-    path.push(".exit");
-    path.into()
+    file::with_suffix(pid_file, ".exit")
 }
 
 impl ExitFile {

@@ -105,9 +105,7 @@ pub(super) fn write(path: &Path, before: Option<&Version>, running: Running) -> 
         return Ok(());
     }
     // A daemon starts within the time of an fsync, so the comparison comes after it.
-    let mut staged = path.as_os_str().to_owned();
-    staged.push(".staged");
-    let staged = Path::new(&staged);
+    let staged = &file::with_suffix(path, ".staged");
     file::replace(staged, format!("{}\n", running.text()).as_bytes(), Replace::DURABLE)?;
     // Unlike a rename, a link never replaces a file that has just appeared.
     let is_linked = before.is_none() && fs::hard_link(staged, path).is_ok();

@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_platform::proc;
 use rustix::process::Signal;
 
 use super::family::Family;
@@ -32,8 +33,7 @@ pub(crate) fn find(addresses: &[&str], data: &Path) -> Option<Running> {
 
 /// Returns whether `pid` works in `directory`, or has one of its files open.
 fn uses(pid: i32, directory: &Path) -> bool {
-    let open = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    let links = open.map(|entry| entry.path()).chain([format!("/proc/{pid}/cwd").into()]);
+    let links = proc::entries(format!("/proc/{pid}/fd")).chain([format!("/proc/{pid}/cwd").into()]);
     links.flat_map(fs::read_link).any(|path| path.starts_with(directory))
 }
 

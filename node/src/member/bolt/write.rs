@@ -8,8 +8,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use quorate_platform::wait;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 
@@ -36,17 +37,12 @@ impl Transaction {
     /// Opens the file, and waits for the lock that bbolt holds while a program uses it.
     pub(crate) fn begin(path: &Path) -> io::Result<Self> {
         let file = File::options().read(true).write(true).open(path)?;
-        let began = Instant::now();
-        while let Err(why) = flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            if why != Errno::WOULDBLOCK {
-                return Err(why.into());
-            }
-            if began.elapsed() >= LOCK_MAX {
-                let why = "another process holds the store; stop it, and start the member again";
-                return Err(io::Error::other(why));
-            }
-            std::thread::sleep(LOCK_POLL);
-        }
+        let lock = || flock(&file, FlockOperation::NonBlockingLockExclusive);
+        let locked = wait::poll(LOCK_MAX, LOCK_POLL, || {
+            Some(lock()).filter(|it| *it != Err(Errno::WOULDBLOCK))
+        });
+        let why = "another process holds the store; stop it, and start the member again";
+        locked.ok_or_else(|| io::Error::other(why))??;
         let (meta, metadata) = (newest(&file)?, file.metadata()?);
         if meta.end > metadata.len() / meta.page_size {
             return Err(damaged("it ends before its last page"));

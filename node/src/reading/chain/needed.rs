@@ -7,7 +7,7 @@ use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::reading::{ClusterReadings, Reading, Source};
 use quorate_platform::resolve::timeout;
-use tokio::time::Instant;
+use quorate_platform::wait::Wait;
 
 use super::{LIVE, OtherNodes, agreed_height};
 use crate::action::chain::{Chain, ChainState};
@@ -115,17 +115,16 @@ impl Readings {
     ) -> Result<Option<(u64, Vec<MemberId>)>, String> {
         let mut known = heights(&self.live().await.ok_or(UNLISTED)?, validators);
         let Some(newest) = newest_block(&known, target) else { return Ok(None) };
-        let end = Instant::now() + SPREAD;
+        let wait = Wait::at_most(SPREAD, POLL);
         loop {
             let behind = known.iter().filter(|(member, at)| *member != target && **at < newest);
             let behind = Vec::from_iter(behind.map(|(member, _)| member.clone()));
             if !matter(&behind) {
                 return Ok(None);
             }
-            if Instant::now() >= end {
+            if !wait.again().await {
                 return Ok(Some((newest, behind)));
             }
-            tokio::time::sleep(POLL).await;
             if let Some(all) = self.live().await {
                 known.extend(heights(&all, validators));
             }

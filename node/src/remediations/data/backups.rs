@@ -277,9 +277,7 @@ impl Backups {
                 "quorate-scratch"
             });
         }
-        let mut beside = self.directory.path.clone().into_os_string();
-        beside.push(format!("{OWN}scratch"));
-        beside.into()
+        file::with_suffix(&self.directory.path, &format!("{OWN}scratch"))
     }
 
     async fn lock(&self, progress: &Progress) -> Result<Scratch, BackupError> {

@@ -7,6 +7,8 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_platform::proc;
+
 use super::swap::Directory;
 use super::volume;
 use crate::action::{Action, Precondition};
@@ -70,7 +72,7 @@ pub(super) fn condition(directory: &Directory, action: &Action) -> Option<Precon
     let is_mount = |entry: &walkdir::DirEntry| {
         entry.file_type().is_dir()
             && entry.metadata().is_ok_and(|about| Some(about.dev()) != device)
-            && volume::is_mount_point(entry.path())
+            && proc::is_mount_point(entry.path())
     };
     let result = if let Err(why) = volume::check_mounted(&directory.path) {
         Err(why.to_string())

@@ -87,9 +87,8 @@ impl Directory {
     /// the member's own tools do not see it, and otherwise inside.
     pub(super) fn swap(&self, name: &str) -> Swap {
         let path = disk_identity::resolved(&self.path);
-        let mut beside = path.clone().into_os_string();
-        beside.push(format!("{OWN}{name}"));
-        let (beside, inside) = (PathBuf::from(beside), path.join(format!("{STAGING}{name}")));
+        let beside = file::with_suffix(&path, &format!("{OWN}{name}"));
+        let inside = path.join(format!("{STAGING}{name}"));
         let is_beside =
             beside.exists() || !inside.exists() && (!path.exists() || forensic::is_movable(&path));
         Swap { directory: self.clone(), work: if is_beside { beside } else { inside } }

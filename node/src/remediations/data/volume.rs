@@ -6,15 +6,13 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::shell;
-use quorate_platform::file;
 use quorate_platform::state_file::{Body, Forget, Format, Header};
+use quorate_platform::{file, proc};
 
 use super::BackupError;
 use crate::host::disk_identity::resolved;
 
 const CONFIGURED: &str = "/etc/fstab";
-const MOUNTED: &str = "/proc/self/mounts";
-const TABLE_BYTES_MAX: u64 = 16 << 20;
 /// The file that marks a folder of backups, in which only retention may delete.
 pub(super) const MARKER: &str = ".quorate-backups";
 /// The file in the agent's data directory that names the folder to which it has written backups.
@@ -30,38 +28,24 @@ fn mount_points(table: &[u8]) -> Vec<PathBuf> {
     let point = |line: &[u8]| {
         let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
         fields.next().filter(|device| !device.starts_with(b"#"))?;
-        let mut parts = fields.next().filter(|it| it.starts_with(b"/"))?.split(|it| *it == b'\\');
-        let mut path = parts.next()?.to_vec();
-        for part in parts {
-            let (octal, rest) = part.split_at_checked(3)?;
-            path.push(u8::from_str_radix(std::str::from_utf8(octal).ok()?, 8).ok()?);
-            path.extend(rest);
-        }
-        Some(PathBuf::from(OsString::from_vec(path)))
+        proc::unescape(fields.next().filter(|it| it.starts_with(b"/"))?)
     };
     table.split(|byte| *byte == b'\n').filter_map(point).collect()
-}
-
-fn read(table: &str) -> Option<Vec<PathBuf>> {
-    file::read(table, TABLE_BYTES_MAX).ok().map(|table| mount_points(&table))
-}
-
-pub(super) fn is_mount_point(path: &Path) -> bool {
-    read(MOUNTED).is_some_and(|mounted| mounted.iter().any(|point| point == path))
 }
 
 /// Checks that each volume which `/etc/fstab` places at or above `path` is mounted.
 pub(crate) fn check_mounted(path: &Path) -> Result<(), BackupError> {
     // Resolving it first triggers an automatic mount.
     let path = resolved(path);
-    let (Some(configured), Some(mounted)) = (read(CONFIGURED), read(MOUNTED)) else {
-        return Ok(());
-    };
+    let configured = file::read(CONFIGURED, file::SYSTEM_BYTES_MAX);
+    let (Ok(configured), Ok(mounted)) = (configured, proc::mounts("self")) else { return Ok(()) };
     // Other mount points are not touched, because a lost network volume would block.
     let is_missing = |point: &&PathBuf| {
-        point.parent().is_some() && path.starts_with(point) && !mounted.contains(point)
+        point.parent().is_some()
+            && path.starts_with(point)
+            && mounted.iter().all(|it| it.path != **point)
     };
-    configured.iter().find(is_missing).map_or(Ok(()), |point| {
+    mount_points(&configured).iter().find(is_missing).map_or(Ok(()), |point| {
         Err(BackupError::Failed(format!(
             "{} is on the volume {}, which is not mounted; mount it, or remove it from {CONFIGURED}",
             path.display(),

@@ -14,7 +14,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_platform::file;
+use quorate_platform::proc;
 use rustix::fs::{AtFlags, Dir, Mode, OFlags, openat, statat, unlinkat};
 use walkdir::{DirEntry, WalkDir};
 
@@ -113,10 +113,8 @@ fn open(parent: &File, name: &OsStr, flags: OFlags) -> io::Result<File> {
 }
 
 fn mount_of(entry: &File) -> io::Result<String> {
-    let path = format!("/proc/self/fdinfo/{}", entry.as_raw_fd());
-    let info = file::read_text(path, file::LINE_BYTES_MAX)?;
-    let id = info.lines().find(|line| line.starts_with("mnt_id:"));
-    id.map(str::to_owned).ok_or_else(|| io::Error::other("the kernel reports no mount id"))
+    let id = proc::value(format!("/proc/self/fdinfo/{}", entry.as_raw_fd()), "mnt_id:");
+    id.ok_or_else(|| io::Error::other("the kernel reports no mount id"))
 }
 
 fn is_ours(name: &OsStr) -> bool {

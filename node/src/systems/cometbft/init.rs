@@ -14,8 +14,8 @@ use super::CometBft;
 use super::profile::NAME;
 use super::settings::Settings;
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, chain, quoted,
-    shipped,
+    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, array, chain,
+    quoted, shipped,
 };
 use crate::remediations::ban::evidence::chain::Protocol as _;
 
@@ -98,12 +98,11 @@ fn start_table(own: &SystemMember, home: &str) -> String {
         Start::Command(command) => command.clone(),
         Start::Generated { .. } => [NAME, "start", "--home", home].map(str::to_owned).to_vec(),
     };
-    let command: Vec<String> = command.iter().map(|word| quoted(word)).collect();
     format!(
-        "\n# The start command; it runs without a shell.\n[member_process]\ncommand = [{}]\n\
+        "\n# The start command; it runs without a shell.\n[member_process]\ncommand = {}\n\
          directory = {}\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n\
          start_ms = 60000\n",
-        command.join(", "),
+        array(command),
         quoted(home),
     )
 }

@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate_platform::proc;
 use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
 
@@ -88,10 +89,9 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
 fn open_log(store: &Path, folder: &Path) -> Option<HostCheck> {
     let others = procfs::all().map(|stat| stat.running.pid);
     for pid in others.filter(|pid| pid.unsigned_abs() != std::process::id()) {
-        let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-        let mut open: Vec<(PathBuf, PathBuf)> = descriptors
-            .filter_map(|it| Some((fs::read_link(it.path()).ok()?, it.path())))
-            .collect();
+        let descriptors = proc::entries(format!("/proc/{pid}/fd"));
+        let mut open =
+            Vec::from_iter(descriptors.filter_map(|it| Some((fs::read_link(&it).ok()?, it))));
         if !open.iter().any(|(path, link)| path.ends_with("db") && is_same_file(link, store)) {
             continue;
         }

@@ -264,7 +264,7 @@ fn assignment<'a>(word: &'a str, variable: &str) -> Option<(&'a str, &'a str)> {
 fn read_text(path: &Path) -> Result<String, String> {
     let bytes = file::read(path, CONFIG_BYTES_MAX).map_err(|error| error.to_string())?;
     // Legacy encodings are tolerated, for the sake of comments.
-    Ok(file::decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(file::decode_lossy(&bytes).0)
 }
 
 #[cfg(test)]

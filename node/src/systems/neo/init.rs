@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use super::validators;
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, chain, quoted,
-    shipped,
+    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, array, chain,
+    quoted, shipped,
 };
 
 pub(crate) const PORT: u16 = 10332;
@@ -79,23 +79,22 @@ fn tables(own: &SystemMember, config: &str, all: &[SystemMember], flags: &Flags)
         let note = " Unless that sets LogPath, commits are read from `log_file`.";
         ("neo-go", &["neo-go", "node", "--config-file"], note)
     };
-    let command: Vec<String> = match &own.start {
-        Start::Command(command) => command.iter().map(|word| quoted(word)).collect(),
+    let command = match &own.start {
+        Start::Command(command) => array(command),
         Start::Generated { .. } | Start::Unit(_) => {
-            generated.iter().copied().chain([config]).map(quoted).collect()
+            array(generated.iter().copied().chain([config]))
         }
     };
     let mut file = format!(
         "\n# The start command; it runs without a shell. Relative paths in {program}'s configuration\n\
          # start in `directory`.{note}\n\
-         [member_process]\ncommand = [{}]\ndirectory = {}\npid_file = \"data/member.pid\"\n\
+         [member_process]\ncommand = {command}\ndirectory = {}\npid_file = \"data/member.pid\"\n\
          log_file = \"data/member.log\"\nstart_ms = 60000\n\n\
          [adapter.neo]\nprogram = \"{program}\"\nconfig_file = {}\n\
          # A view change kills the node. Write \"manager\" if a service manager then starts it.\n\
          restart_by = \"agent\"\n\
          # In the chain's order of validators, which matters unless [evidence] lists their keys.\n\
          nodes = [\n",
-        command.join(", "),
         quoted(&own.data_dir),
         quoted(config),
     );

@@ -46,6 +46,7 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
+use quorate_platform::file;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -275,9 +276,7 @@ impl NeoAdapter {
 
 /// Moved, not deleted: an operator may look at it.
 fn move_away(store: &std::path::Path) -> std::io::Result<()> {
-    let mut name = store.as_os_str().to_owned();
-    name.push(".quorate-moved");
-    ignore_missing(std::fs::rename(store, PathBuf::from(name)))
+    ignore_missing(std::fs::rename(store, file::with_suffix(store, ".quorate-moved")))
 }
 
 #[async_trait]

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::profile::{FlagError, Flags, Include, quoted, shipped};
+use crate::profile::{FlagError, Flags, Include, array, shipped};
 
 /// The playbooks that are pinned by default for a QFS engine, as file name and text.
 pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(
@@ -26,10 +26,7 @@ pub(super) fn configure(flags: &Flags) -> Result<Option<Include>, FlagError> {
 
 /// Builds an agent's file. `bridge` runs `bridge.py SOCKET` on the engine's host; it is split at spaces.
 pub(crate) fn include(bridge: &str) -> Include {
-    let command = |more: &[&str]| {
-        let words = bridge.split_whitespace().chain(more.iter().copied());
-        format!("[{}]", words.map(quoted).collect::<Vec<_>>().join(", "))
-    };
+    let command = |more: &[&str]| array(bridge.split_whitespace().chain(more.iter().copied()));
     let mut text = format!(
         "# The guarded engine. agent.toml includes this file.\n\n\
          [adapter.qfs]\ncommand = {}\npromotes = true\n",

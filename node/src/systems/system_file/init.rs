@@ -11,7 +11,7 @@ use super::placeholder::Values;
 use super::settings::{Probe, SystemFile};
 use crate::profile::{
     FlagError, Flags, HostPort, Identity, Include, SYSTEM_FILE, Start, SystemMember, Template,
-    quoted,
+    array, quoted,
 };
 
 /// The longest start that fits into an agent's default time to verify, with the stability window.
@@ -52,11 +52,6 @@ impl SystemFile {
     }
 }
 
-/// Formats words as a TOML list.
-fn words(all: &[String]) -> String {
-    format!("[{}]", all.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(", "))
-}
-
 impl Init {
     fn values(&self, own: &SystemMember, all: &[SystemMember]) -> Values {
         let all = all.iter().map(|member| (member.name.to_string(), member.client.clone()));
@@ -81,7 +76,7 @@ impl Init {
                 let mut table = format!("\n[adapter.service]\nstart_ms = {start_ms}\n");
                 for (key, script) in &file.service {
                     // Writing to a String cannot fail.
-                    let _ = writeln!(table, "{key} = {}", words(&script.command(values)));
+                    let _ = writeln!(table, "{key} = {}", array(script.command(values)));
                 }
                 return table;
             }
@@ -201,8 +196,8 @@ impl Template for Init {
 
     fn backup_settings(&self, own: &SystemMember, all: &[SystemMember]) -> String {
         let snapshot = self.file.snapshot.iter().map(|it| it.command(&self.values(own, all)));
-        let snapshot: String = snapshot.map(|it| format!("snapshot = {}\n", words(&it))).collect();
-        format!("{snapshot}exclude = {}\n", words(&self.file.not_copied))
+        let snapshot: String = snapshot.map(|it| format!("snapshot = {}\n", array(&it))).collect();
+        format!("{snapshot}exclude = {}\n", array(&self.file.not_copied))
     }
 
     fn system_file(&self) -> Option<&str> {

@@ -98,23 +98,8 @@ pub(super) fn placeholder_at<'a>(
 pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word = word.to_ascii_lowercase().replace('-', "_");
     let is_start = |it: &str| word.starts_with(it) || word.len() > 2 && it.starts_with(&word);
-    let near = known.iter().map(|it| (edits(&word, it), *it));
+    let near = known.iter().map(|it| (strsim::levenshtein(&word, it), *it));
     near.filter(|(edits, it)| *edits <= 2 || is_start(it)).min().map(|(_, it)| it)
-}
-
-/// Counts the insertions, deletions and replacements that turn `word` into `other`.
-pub(super) fn edits(word: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (at, letter) in word.bytes().enumerate() {
-        let mut diagonal = std::mem::replace(&mut row[0], at + 1);
-        for (column, theirs) in other.bytes().enumerate() {
-            let best = (diagonal + usize::from(letter != theirs))
-                .min(row[column] + 1)
-                .min(row[column + 1] + 1);
-            diagonal = std::mem::replace(&mut row[column + 1], best);
-        }
-    }
-    row[other.len()]
 }
 
 /// The values of the placeholders for one member.

@@ -12,6 +12,7 @@ use quorate_attest::reading::health::{Peer, Trouble};
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_attest::{mutant, terminal};
 use quorate_proto::pb::v1::HostCheck;
+use strsim::levenshtein;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
@@ -20,7 +21,6 @@ use super::flush::{Flushes, Log};
 use super::installation::ASK;
 use super::known_files::Listing;
 use super::pending::Pending;
-use super::placeholder::edits;
 use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
@@ -297,7 +297,8 @@ fn lines(printed: &str) -> Result<BTreeMap<&'static str, String>, String> {
     for (known, edits_max) in KEYS {
         let mut keys = pairs.iter().map(|(key, _)| *key);
         if !keys.clone().any(|key| key == known)
-            && let Some(key) = keys.find(|key| edits(&key.to_ascii_lowercase(), known) <= edits_max)
+            && let Some(key) =
+                keys.find(|key| levenshtein(&key.to_ascii_lowercase(), known) <= edits_max)
         {
             return Err(format!("it printed {}=; did you mean {known}=?", shown(key)));
         }

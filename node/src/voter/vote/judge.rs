@@ -66,12 +66,6 @@ pub enum Abstains {
     /// It names no evidence that could be verified here.
     #[error("it names no evidence against {target}")]
     NoEvidence { target: String },
-    /// Only an adapter can tell, and its preconditions do not hold here.
-    #[error("the adapter's preconditions do not hold: {why}")]
-    Preconditions {
-        /// Which, and what was measured.
-        why: String,
-    },
 }
 
 /// The inputs for evaluating a proposal.

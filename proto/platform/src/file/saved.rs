@@ -4,7 +4,7 @@
 
 use zeroize::Zeroizing;
 
-use super::decode;
+use super::{decode, decode_lossy};
 
 /// Restores the canonical form of a charter, a proposal or another statement, signed or not.
 ///
@@ -13,7 +13,7 @@ use super::decode;
 /// input that is not text.
 #[must_use]
 pub fn tidy_note(bytes: Vec<u8>) -> Vec<u8> {
-    let Ok(text) = decode(bytes.clone()) else { return bytes };
+    let Ok(text) = decode(&bytes) else { return bytes };
     let is_quoted = lines(&text).all(|line| line.starts_with('>'));
     let mut note = String::with_capacity(text.len() + 2);
     let mut in_signatures = false;
@@ -35,9 +35,7 @@ pub fn tidy_note(bytes: Vec<u8>) -> Vec<u8> {
 /// Returns the PEM sections of a file, with LF line ends and without white space around lines.
 #[must_use]
 pub fn tidy_pem(bytes: &[u8]) -> Zeroizing<String> {
-    let is_utf16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    let utf16 = is_utf16.then(|| decode(bytes.to_vec()).ok()).flatten();
-    let text = Zeroizing::new(utf16.unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned()));
+    let text = Zeroizing::new(decode_lossy(bytes).0);
     // Allocated once, so that growing leaves no copy of a key behind.
     let mut pem = Zeroizing::new(String::with_capacity(text.len() + 1));
     let mut in_section = false;

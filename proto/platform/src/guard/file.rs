@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 
 pub(super) use quorate_attest::hex;
 use quorate_attest::id::Digest;
+use quorate_attest::unhex;
 
 use crate::file::{self, GUARD_BYTES_MAX, reserve};
 
@@ -219,11 +220,4 @@ fn create(path: &Path, like: &Path) -> io::Result<()> {
         Err(there) if there.kind() == ErrorKind::AlreadyExists => Ok(()),
         created => created,
     }
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }

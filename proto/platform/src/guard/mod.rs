@@ -41,6 +41,7 @@ use quorate_attest::vote::{Vote, VoteChoice};
 use thiserror::Error;
 
 use self::file::{Entry, GuardFile, GuardFileFault, hex};
+use crate::file::with_suffix;
 use crate::file::{check_writable, parent, reserve};
 use quorate_attest::shell;
 
@@ -481,12 +482,6 @@ fn start_anew(path: &Path) -> String {
          permit for a member that one of them lists",
         shell::command(["mv", "--", &from, &to])
     )
-}
-
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(suffix);
-    name.into()
 }
 
 /// Tells whether `log` shows that `proposal` has ended, and that the member is neither tombstoned

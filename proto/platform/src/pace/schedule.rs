@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::file;
+use crate::{file, proc};
 
 const THREADS: &str = "/proc/self/task";
 /// The wait that each turn on a CPU may have on a host that is merely in use.
@@ -56,8 +56,8 @@ impl Threads {
     /// Returns the usage of all threads since the last call, or none if the kernel does not say.
     pub(super) fn since_last(&mut self) -> Usage {
         let (before, mut sum) = (std::mem::take(&mut self.0), Usage::default());
-        for thread in std::fs::read_dir(THREADS).into_iter().flatten().flatten() {
-            let path = thread.path().join("schedstat");
+        for thread in proc::entries(THREADS) {
+            let path = thread.join("schedstat");
             let text = file::read_text(&path, file::LINE_BYTES_MAX).unwrap_or_default();
             if let Some(usage) = Usage::parse(&text) {
                 sum.add_growth(before.get(&path).copied().unwrap_or_default(), usage);

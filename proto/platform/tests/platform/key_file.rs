@@ -135,7 +135,8 @@ fn a_missing_directory_is_named_and_bad_contents_never_shown() {
     let refused = load(&write("bad.pem", b"hunter2 is no key")).err().unwrap();
     assert!(matches!(refused, KeyFileError::Key { .. }));
     assert!(!format!("{refused} {refused:?}").contains("hunter2"));
-    let binary = write("binary.pem", &[0xff, 0xfe]);
+    assert_eq!(*read_secret(&write("utf-16", b"\xff\xfea\0")).unwrap(), "a");
+    let binary = write("binary.pem", &[0xff, 0xfe, 0xfd]);
     assert!(matches!(read_secret(&binary), Err(KeyFileError::NotText { .. })));
     let bytes = usize::try_from(SECRET_BYTES_MAX).unwrap();
     assert!(read_secret(&write("full", &vec![b'a'; bytes])).is_ok());

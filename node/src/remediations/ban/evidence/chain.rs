@@ -95,7 +95,7 @@ impl<P: Protocol> Chain<P> {
             Target::Key(_) | Target::Decision(_) | Target::Other => None,
         };
         let key = key.ok_or_else(|| format!("evidence.validators has no key for {target}"))?;
-        let text = file::decode(evidence.to_vec());
+        let text = file::decode(evidence);
         let text = text.map_err(|why| format!("the evidence is not text: {why}"))?;
         let tip = patience::timeout(deadline, P::tip(&self.rpc)).await;
         let tip = tip.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
