@@ -46,7 +46,7 @@ impl SinksCopy {
     }
 
     fn add_file(&mut self, name: &str, path: &Path) -> Result<(), String> {
-        let text = file::read_text(path, file::PEM_BYTES_MAX);
+        let text = file::read(path, file::PEM_BYTES_MAX).and_then(|bytes| file::decode(&bytes));
         let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
         self.files.insert(name.to_owned(), text);
         Ok(())
@@ -108,5 +108,21 @@ impl Settings {
             }
         }
         Ok(copy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_in_utf16_is_copied_as_text() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("token");
+        std::fs::write(&path, b"\xff\xfea\0b\0").unwrap();
+        let mut copy =
+            SinksCopy { format: String::new(), tables: Map::new(), files: BTreeMap::new() };
+        copy.add_file("token", &path).unwrap();
+        assert_eq!(copy.files["token"], "ab");
     }
 }

@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use encoding_rs::UTF_8;
+use encoding_rs::{Encoding, UTF_8};
 use rustix::fs::Access;
 
 pub use self::replace::{Replace, create_private, give_to_owner, replace, sync_directory};
@@ -67,7 +67,7 @@ pub fn read_from(source: impl Read, max: u64) -> io::Result<Vec<u8>> {
 /// # Errors
 /// As [`read`], or [`ErrorKind::InvalidData`].
 pub fn read_text(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
-    String::from_utf8(read(path, max)?).map_err(|why| invalid(format!("it is not UTF-8: {why}")))
+    String::from_utf8(read(path, max)?).map_err(|why| not_utf8(why.as_bytes()))
 }
 
 /// Reads a TOML file that people edit. See [`decode`] and [`tidy`].
@@ -106,8 +106,9 @@ pub fn tidy(text: &str) -> String {
 pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let (text, is_malformed) = decode_lossy(bytes);
     if is_malformed {
-        let line = text.chars().take_while(|c| *c != '\u{fffd}').filter(|c| *c == '\n').count() + 1;
-        return Err(invalid(format!("line {line} is not UTF-8; save the file as UTF-8")));
+        let is_utf16 = Encoding::for_bom(bytes).is_some_and(|(encoding, _)| encoding != UTF_8);
+        let damaged = || invalid("it is damaged UTF-16; save it as UTF-8".to_owned());
+        return Err(if is_utf16 { damaged() } else { not_utf8(bytes) });
     }
     // UTF-16 without its mark.
     if text.contains('\0') {
@@ -122,7 +123,11 @@ pub fn decode(bytes: &[u8]) -> io::Result<String> {
 #[must_use]
 pub fn decode_lossy(bytes: &[u8]) -> (String, bool) {
     let (text, _, is_malformed) = UTF_8.decode(bytes);
-    (text.into_owned(), is_malformed)
+    let mut text = text.into_owned();
+    // A tool that converts a file may put its own mark before the one that was there.
+    let marks = text.len() - text.trim_start_matches('\u{feff}').len();
+    text.replace_range(..marks, "");
+    (text, is_malformed)
 }
 
 /// Checks that `directory` accepts a new file: writes one block, fsyncs it, and removes it.
@@ -170,6 +175,12 @@ fn fill(mut bytes: Vec<u8>, source: impl Read, max: u64) -> io::Result<Vec<u8>> 
     if bytes.len() as u64 > max { Err(too_large(max)) } else { Ok(bytes) }
 }
 
+fn not_utf8(bytes: &[u8]) -> io::Error {
+    let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let line = valid.split('\n').count();
+    invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))
+}
+
 fn invalid(message: String) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, message)
 }
@@ -188,11 +199,15 @@ mod tests {
         let units = || "\u{feff}a\r\né".encode_utf16();
         let little = Vec::from_iter(units().flat_map(u16::to_le_bytes));
         let big = Vec::from_iter(units().flat_map(u16::to_be_bytes));
-        for saved in [&little[..], &big, "\u{feff}a\r\né".as_bytes()] {
+        let (marked, twice) = ("\u{feff}a\r\né", "\u{feff}\u{feff}a\r\né");
+        for saved in [&little[..], &big, marked.as_bytes(), twice.as_bytes()] {
             assert_eq!(decode(saved).unwrap(), "a\r\né");
         }
-        let refused: [(&[u8], &str); 3] =
-            [(b"a\n\xe9", "line 2"), (&little[..9], "line 2"), (&little[2..8], "NUL bytes")];
+        let refused: [(&[u8], &str); 3] = [
+            (b"a\n\xe9", "line 2"),
+            (&little[..9], "damaged UTF-16"),
+            (&little[2..8], "NUL bytes"),
+        ];
         for (saved, cause) in refused {
             assert!(decode(saved).unwrap_err().to_string().contains(cause), "{saved:?}");
         }
