@@ -168,7 +168,12 @@ impl Site {
     #[track_caller]
     pub(crate) fn wait<T>(&self, what: &str, look: impl Fn(&Self) -> Option<T>) -> T {
         let Some(found) = poll(WITHIN, || look(self)) else {
-            panic!("{what}, in {}", self.directory.path().display())
+            // The directory is removed while the panic unwinds.
+            for id in 1..=self.coordinators.len() {
+                let log = fs::read_to_string(self.launcher.log(&format!("coordinator-{id}")));
+                eprintln!("the log of coordinator {id}:\n{}", log.unwrap_or_default());
+            }
+            panic!("timed out: {what}; status says {}", self.quorate(&["status"]).out)
         };
         found
     }
