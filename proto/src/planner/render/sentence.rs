@@ -303,7 +303,7 @@ impl Renderer {
 
             Reason::RunsOnWrongData(class) => format!(
                 "{name} runs on {class} data, which may replace a better copy. {KEEP} If it was \
-                 started by hand, end that process yourself first. Stop it on its host:"
+                 started by hand, end that program yourself first. Stop it on its host:"
             ),
             Reason::WrongDisk { class, starts, is_held } => format!(
                 "The disk of {name} is {}. If its own volume is intact, it loses none of its \
