@@ -233,6 +233,7 @@ async fn a_failed_join_stops_a_voter_and_deletes_data_only_after_its_removal() {
 async fn a_member_that_may_vote_is_not_ineffective() {
     let case = Case::new(Promotion::BeforeCatchUp, serves(), &[]).await;
     assert_eq!(case.verify(unknown()).await, Effect::Ineffective, "it neither runs nor votes");
+    case.system.state.send_modify(|state| state.standing = serves());
     assert_eq!(case.execute().await, Answer::Applied);
     for (standing, effect) in [
         (serves(), Effect::Effective),
