@@ -19,7 +19,7 @@ jobs:
     timeout-minutes: 90
     # The checks install Debian 12's packages, and make network namespaces as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4

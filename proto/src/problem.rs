@@ -261,7 +261,7 @@ fn until(at: Timestamp, now: Timestamp) -> Duration {
 /// Cuts a text at [`TEXT_BYTES_MAX`], on a character boundary.
 fn bounded(mut text: String) -> String {
     if text.len() > TEXT_BYTES_MAX {
-        let end = (0..=TEXT_BYTES_MAX).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0);
+        let end = text.floor_char_boundary(TEXT_BYTES_MAX);
         text.truncate(end);
     }
     text

@@ -69,7 +69,7 @@ impl Puts {
         let codec = ProstCodec::<Transaction, TxnResponse>::default();
         let done = client.unary(Request::new(Transaction { success }), path, codec).await?;
         let refused = || Status::aborted("a transaction without a condition failed");
-        done.get_ref().succeeded.then_some(()).ok_or_else(refused)
+        done.get_ref().succeeded.ok_or_else(refused)
     }
 }
 

@@ -201,8 +201,7 @@ impl Site {
             let own = contexts.split("\n\n").find(|table| table.contains(&identity));
             let own = own.with_context(|| format!("config.toml has no context of {name}"))?;
             // Clients try the coordinators in order, so the worst case has the survivor last.
-            let listed =
-                own.lines().find_map(|it| it.strip_prefix("endpoints = [")?.strip_suffix(']'));
+            let listed = own.lines().find_map(|it| it.strip_circumfix("endpoints = [", ']'));
             let listed = listed.context("a context has no endpoints")?;
             let own = own.replace(listed, &Vec::from_iter(listed.rsplit(", ")).join(", "));
             std::fs::write(folder.join("config.toml"), format!("default = \"{name}\"\n{own}\n"))?;

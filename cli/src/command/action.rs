@@ -155,7 +155,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> CommandResult {
     let reason = sentence("--reason", &args.reason, &charter)?;
     let mut draft = Draft::new(Kind::Abandon, target, cluster.clone(), reason);
     draft.params = vec![Param::new(stopped, word("--stopped", &args.stopped)?)];
-    draft.expires = Some(Duration::from_secs(3_600));
+    draft.expires = Some(Duration::from_hours(1));
     let statement = open_draft(draft, &charter, proposer)?;
     if !args.submit.mutation.dry_run {
         let act = format!("abandon decision {}/{}", of.cluster, of.number);

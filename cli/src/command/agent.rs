@@ -36,7 +36,7 @@ use crate::view::short;
 /// The validity period of a signed act.
 const ACT_VALIDITY: Duration = Duration::from_secs(600);
 /// The same with parties, where the act may travel between organisations.
-const COSIGN_WITHIN: Duration = Duration::from_secs(24 * 3_600);
+const COSIGN_WITHIN: Duration = Duration::from_hours(24);
 
 /// Subcommands of `agent`.
 #[derive(Debug, Subcommand)]

@@ -31,7 +31,7 @@ use crate::output::time::parse_span;
 use crate::view::recover::PlanView;
 
 /// The limit of each wait, unless `--wait` gives another.
-const WAIT_DEFAULT: Duration = Duration::from_secs(15 * 60);
+const WAIT_DEFAULT: Duration = Duration::from_mins(15);
 
 /// Arguments of `declare-dead`.
 #[derive(Debug, clap::Args)]

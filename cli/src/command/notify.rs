@@ -92,7 +92,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Sinks => {
             let (coordinators, is_whole) = inspect(&env.session()?, None, env).await?;
             let same = |one: &InspectSinksResponse| (one.sinks.clone(), one.alertmanager_token);
-            let is_equal = coordinators.windows(2).all(|pair| same(&pair[0]) == same(&pair[1]));
+            let is_equal = coordinators.array_windows().all(|[one, next]| same(one) == same(next));
             env.printer.print(&Sinks { coordinators })?;
             if !is_equal {
                 env.printer.explain("the coordinators differ; each sends only to its own sinks, as the leader or a survivor");

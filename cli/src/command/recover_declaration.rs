@@ -51,7 +51,7 @@ pub(super) struct DeclarationArgs {
 /// The coordinators refuse a proposal that is valid for more than 7 days, its waits included.
 fn parse_validity(text: &str) -> Result<Duration, String> {
     let span = parse_span(text)?;
-    if span > Duration::from_secs(6 * 24 * 3_600) {
+    if span > Duration::from_hours(6 * 24) {
         return Err("the limit is 6 days".to_owned());
     }
     Ok(span)

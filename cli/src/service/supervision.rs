@@ -3,7 +3,6 @@
 //! Neither readiness nor the watchdog depends on a quorum. Otherwise the first of three hosts could
 //! not finish booting, and a lost quorum would make systemd kill the survivors.
 
-use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,12 +17,12 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 ///
 /// `check` returns the status line. The watchdog is fed only after both have returned. A write that
 /// fails promptly still counts, because a restart frees no disk space.
-pub(super) async fn report<F>(data_dir: &Path, check: impl Fn() -> F) -> Infallible
+pub(super) async fn report<F>(data_dir: &Path, check: impl Fn() -> F) -> !
 where
     F: Future<Output = String> + Send + 'static,
 {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
-        return std::future::pending().await;
+        std::future::pending::<!>().await;
     }
     let every = sd_notify::watchdog_enabled().map_or(CHECK_EVERY, |it| CHECK_EVERY.min(it / 4));
     notify_systemd(&[NotifyState::Ready]);

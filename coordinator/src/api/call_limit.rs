@@ -1,7 +1,7 @@
 //! Limits the time until a call's answer begins. Unlike tonic's own limit, it is longer on a slow
 //! host.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::Response;
@@ -9,12 +9,12 @@ use quorate_platform::pace;
 use tokio::time::timeout;
 use tonic::{Status, body::Body};
 
-pub(crate) type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+pub(crate) type Answer = BoxFuture<'static, Result<Response<Body>, !>>;
 
 /// Ends a late call with `CANCELLED`, as under tonic's limit. `limit` is that of an idle host.
 pub(super) fn within(
     limit: Option<Duration>,
-    response: impl Future<Output = Result<Response<Body>, Infallible>> + Send + 'static,
+    response: impl Future<Output = Result<Response<Body>, !>> + Send + 'static,
 ) -> Answer {
     let Some(limit) = limit else { return Box::pin(response) };
     let answer = timeout(pace::extend(limit), response);
@@ -34,7 +34,7 @@ mod tests {
     async fn status(limit: Option<Duration>, seconds: u64) -> Option<Code> {
         let slow = async move {
             sleep(Duration::from_secs(seconds)).await;
-            Ok::<_, Infallible>(Response::new(Body::empty()))
+            Ok::<_, !>(Response::new(Body::empty()))
         };
         let response = within(limit, slow).await.unwrap();
         Status::from_header_map(response.headers()).map(|status| status.code())

@@ -1,7 +1,7 @@
 //! A suspended coordinator. Its store is closed, and it listens for the old quorum. After an operator's
 //! order, it also serves the mailbox and its host's state.
 
-use std::{convert::Infallible, sync::Arc, thread, time::Duration};
+use std::{sync::Arc, thread, time::Duration};
 
 use futures::{
     TryStreamExt as _,
@@ -97,7 +97,7 @@ pub fn run(
 }
 
 /// Pages once a coordinator that `recover collect` has suspended hears the old quorum.
-pub fn watch_old_quorum(config: Config, notify: Settings) -> BoxFuture<'static, Infallible> {
+pub fn watch_old_quorum(config: Config, notify: Settings) -> BoxFuture<'static, !> {
     Box::pin(async move {
         loop {
             sleep(ASK_WITHIN).await;

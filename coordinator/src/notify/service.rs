@@ -30,7 +30,7 @@ const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 /// The time after which a quorum that was lost with several hosts is paged, whatever the outage's age.
 const LOST_HOSTS_AFTER: Duration = Duration::from_secs(3);
 /// The time after which a planned halt counts as an upgrade that has failed.
-const HALT_MAX: Duration = Duration::from_secs(3_600);
+const HALT_MAX: Duration = Duration::from_hours(1);
 /// A planned halt that returns within this time is the same one, as when the new version keeps crashing.
 const HALT_ENDS_AFTER: Duration = Duration::from_secs(300);
 

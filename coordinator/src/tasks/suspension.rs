@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     fs,
     path::{Path, PathBuf},
     sync::Arc,
@@ -202,7 +201,7 @@ impl Suspension {
     }
 
     /// Asks the other coordinators again and again whether they run the old incarnation.
-    pub(crate) async fn listen(&self) -> Infallible {
+    pub(crate) async fn listen(&self) -> ! {
         loop {
             let heard = running_quorum(&self.client, &self.charter, HEAR_WITHIN).await;
             self.progress.send_modify(|it| it.old_quorum = Some(heard));

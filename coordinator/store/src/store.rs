@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use quorate_attest::id::Origin;
 use quorate_attest::key::{CosignSigner, VerifierKey};
-use redb::{Database, DatabaseError, Durability, ReadableDatabase, WriteTransaction};
+use redb::{
+    CompactionMode, Database, DatabaseError, Durability, ReadableDatabase, WriteTransaction,
+};
 
 use crate::disk::quota::{self, Quota};
 use crate::disk::{Disk, StoreFile};
@@ -381,7 +383,7 @@ fn compact(disk: &Disk, database: &mut Database) -> Result<(), OpenError> {
     if std::fs::metadata(directory.join(file.file_name()))?.len() < COMPACT_BYTES_MIN {
         return Ok(());
     }
-    database.compact().map_err(|source| Fault::write(file, source))?;
+    database.compact(CompactionMode::Balanced).map_err(|source| Fault::write(file, source))?;
     Ok(())
 }
 

@@ -21,7 +21,7 @@ fn http1(deployment: &Deployment, role: Option<Role>) -> Arc<ClientConfig> {
         None => {
             let mut roots = RootCertStore::empty();
             roots.add(deployment.authority.certificate().clone()).unwrap();
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = quorate_platform::tls::provider();
             ClientConfig::builder_with_provider(provider)
                 .with_protocol_versions(&[&TLS13])
                 .unwrap()

@@ -32,7 +32,7 @@ use crate::remediations::data::{BackupError, Backups, Progress};
 /// The first and the longest pause after a backup has failed.
 const RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// The interval of retention where no backups are scheduled.
-const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
+const PRUNE_EVERY: Duration = Duration::from_hours(1);
 /// The intervals at which the member's reading, and during a fall the store, are checked.
 const WATCH_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
 
@@ -213,5 +213,5 @@ impl Schedule {
 
 /// Returns the time `span` from now, but at most a year.
 fn after(span: Duration) -> Instant {
-    Instant::now() + span.min(Duration::from_secs(365 * 86_400))
+    Instant::now() + span.min(Duration::from_hours(365 * 24))
 }

@@ -200,7 +200,7 @@ async fn check(
         let written = executor.journal.with(move |journal| journal.arm(&undo)).await?;
         written.map_err(JournalError::from)?;
     }
-    *before = Some(prepared.clone()).filter(|_| !duty.is_ban());
+    *before = (!duty.is_ban()).then(|| prepared.clone());
     Ok(apply(adapter, duty, (prepared, now), executor.deadlines.execute).await)
 }
 

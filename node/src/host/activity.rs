@@ -129,7 +129,7 @@ impl Sample {
             let below = entry.path().strip_prefix(directory).unwrap_or(entry.path());
             let name = below.to_string_lossy().to_lowercase();
             let may_be_log = LOG_NAMES.iter().any(|part| name.contains(part));
-            if let Ok(metadata) = entry.metadata() {
+            if let Ok(metadata) = fs::symlink_metadata(entry.path()) {
                 self.add_file(entry.into_path(), &metadata, may_be_log);
             }
         }

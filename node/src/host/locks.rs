@@ -37,8 +37,12 @@ pub(crate) fn locked_file(directory: &Path) -> Option<PathBuf> {
     None
 }
 
-/// Linux keeps record locks and `flock` locks apart. The second kind can only be tested by taking it.
-fn is_locked(path: &Path) -> bool {
+/// Returns whether another process holds a write lock on the file.
+///
+/// Linux keeps record locks, which redb takes, and `flock` locks apart. The second kind can only be tested
+/// by taking it.
+#[must_use]
+pub fn is_locked(path: &Path) -> bool {
     File::open(path).is_ok_and(|file| {
         fcntl_getlk(&file, &FlockType::ReadLock.into()).is_ok_and(|lock| lock.is_some())
             || matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))

@@ -33,6 +33,7 @@ pub(crate) mod volume;
 pub use self::boot::Boot;
 pub use self::disk_identity::{Contents, GateConfig, Place};
 pub use self::held::Starting;
+pub use self::locks::is_locked;
 pub use self::other_data::OtherData;
 pub use self::program::cause_lines;
 pub use self::supervisor::{

@@ -5,7 +5,6 @@
 //! a time that safety relies on, such as a statement's lifetime or the limit of an execution.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
@@ -82,7 +81,7 @@ fn shortened(wait: Duration, by: Duration) -> Duration {
 }
 
 /// Keeps the waits of the program `pid` for a CPU out of every [`timeout`] that polls this future.
-pub(super) async fn excuse_waits(pid: Option<i32>) -> Infallible {
+pub(super) async fn excuse_waits(pid: Option<i32>) -> ! {
     let mut before = Duration::ZERO;
     loop {
         tokio::time::sleep(STEP_MAX / 2).await;

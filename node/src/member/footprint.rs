@@ -117,7 +117,7 @@ fn list(root: &Path) -> Vec<Stamp> {
     };
     let entries = WalkDir::new(root).into_iter().filter_entry(is_shown).flatten();
     let stamps = entries.filter_map(|entry| {
-        let metadata = entry.metadata().ok().filter(std::fs::Metadata::is_file)?;
+        let metadata = entry.metadata().ok().filter(walkdir::Metadata::is_file)?;
         let name =
             entry.path().strip_prefix(root).ok()?.to_str().filter(|it| !it.contains('\n'))?;
         let written = metadata.modified().ok()?.duration_since(SystemTime::UNIX_EPOCH).ok()?;

@@ -14,7 +14,7 @@ const ENFORCER_BYTES_MAX: usize = 58;
 /// The agent's default `action.verify_ms`.
 const VERIFY_DEFAULT: Duration = Duration::from_secs(120);
 /// The greatest `action.verify_ms`.
-const VERIFY_MAX: Duration = Duration::from_secs(3_600);
+const VERIFY_MAX: Duration = Duration::from_hours(1);
 /// The time that a restart may take before it waits for a block: `start_ms` and `stable_ms`.
 const RESTART: Duration = Duration::from_secs(90);
 

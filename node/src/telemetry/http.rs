@@ -1,6 +1,5 @@
 //! `/livez` and `/readyz` for any caller, and `/metrics` for readers.
 
-use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
@@ -39,7 +38,7 @@ impl Telemetry {
             *response.status_mut() = status;
             let kind = HeaderValue::from_static("text/plain; version=0.0.4");
             response.headers_mut().insert(CONTENT_TYPE, kind);
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         });
         let mut server = http1::Builder::new();
         server.keep_alive(false).max_buf_size(HEAD_BYTES_MAX);

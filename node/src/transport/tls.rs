@@ -67,7 +67,7 @@ pub(super) fn without_roots() -> Result<ClientConfig, AccessInvalid> {
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, AccessInvalid> {
-    ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    ClientConfig::builder_with_provider(quorate_platform::tls::provider())
         .with_safe_default_protocol_versions()
         .map_err(|error| AccessInvalid { key: "tls", value: String::new(), why: error.to_string() })
 }

@@ -3,7 +3,7 @@
 //! ```console
 //! $ cargo run -p quorate-client --example validator -- auditor/operator restart member:n1
 //! ```
-#![expect(clippy::print_stdout, reason = "the example prints what it does")]
+#![allow(clippy::print_stdout, reason = "the example prints what it does")]
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;

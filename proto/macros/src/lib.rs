@@ -19,7 +19,7 @@ use syn::{
 #[proc_macro_attribute]
 pub fn cache_send_proofs(_: TokenStream, input: TokenStream) -> TokenStream {
     let mut block = parse_macro_input!(input as ItemImpl);
-    let Some((_, trait_path, _)) = &block.trait_ else {
+    let Some((trait_path, _)) = &block.trait_ else {
         return quote!(compile_error!("expected `impl Trait for Type`");).into();
     };
     let mut bodies = Vec::new();

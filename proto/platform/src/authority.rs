@@ -22,13 +22,13 @@ use crate::identity::Identity;
 use crate::tls::{TlsError, TlsMaterial};
 
 /// The clock skew tolerated when a new certificate is first used.
-const BACKDATED: Duration = Duration::from_secs(3_600);
+const BACKDATED: Duration = Duration::from_hours(1);
 
-const AUTHORITY_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
+const AUTHORITY_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
 /// The default validity of a certificate. The metric
 /// `quorate_tls_certificate_not_after_timestamp_seconds` shows when a coordinator's expires.
-pub const VALIDITY_DEFAULT: Duration = Duration::from_secs(365 * 86_400);
+pub const VALIDITY_DEFAULT: Duration = Duration::from_hours(365 * 24);
 
 const COMMON_NAME: &str = "Quorate authority of ";
 

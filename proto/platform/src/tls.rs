@@ -221,7 +221,12 @@ pub fn coordinator_server_name(node_id: u64) -> ServerName<'static> {
 }
 
 /// Returns the one TLS provider, named explicitly: nothing depends on a process-wide default.
-fn provider() -> Arc<CryptoProvider> {
+#[must_use]
+#[expect(
+    deprecated,
+    reason = "ring lacks a post-quantum key exchange, but aws-lc would add minutes to every first build"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 

@@ -225,7 +225,7 @@ pub fn bounded_notes(notes: impl IntoIterator<Item = String>) -> Vec<String> {
     for mut note in notes {
         if note.len() > left {
             let room = left.saturating_sub(CUT.len());
-            let end = (0..=room).rev().find(|at| note.is_char_boundary(*at)).unwrap_or(0);
+            let end = note.floor_char_boundary(room);
             note.truncate(end);
             if left >= CUT.len() {
                 note.push_str(CUT);

@@ -270,7 +270,7 @@ impl Model for Losses {
         match action {
             Action::Write(follower) => self.write(&mut state, follower)?,
             Action::Copy(at) => {
-                let held = Some(state.members[state.primary].held).filter(|_| state.serves())?;
+                let held = state.serves().then_some(state.members[state.primary].held)?;
                 state.members[at].held = held;
                 state.members[at].disk &= held;
             }

@@ -94,7 +94,7 @@ impl Chain for FakeChain {
         let validator = |member: &str| Validator {
             name: ValidatorName::Member(member.parse().expect("a member")),
             power: 1,
-            voted: Some(height).filter(|_| self.course != Course::GoesOn),
+            voted: (self.course != Course::GoesOn).then_some(height),
         };
         Ok(ChainState {
             height,

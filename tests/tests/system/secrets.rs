@@ -51,7 +51,7 @@ fn unbase64(text: &str) -> Vec<u8> {
     let bits: Vec<usize> =
         letters.flat_map(|six| (0..6).rev().map(move |bit| six >> bit & 1)).collect();
     let byte = |eight: &[usize]| u8::try_from(eight.iter().fold(0, |all, bit| all << 1 | bit));
-    bits.chunks_exact(8).map(|eight| byte(eight).expect("eight bits")).collect()
+    bits.as_chunks::<8>().0.iter().map(|eight| byte(eight).expect("eight bits")).collect()
 }
 
 /// Every file below `folder`.

@@ -48,9 +48,8 @@ pub async fn create(
         return write(session, request, io::stdout(), progress).await;
     }
     refuse_existing(path)?;
-    let mut temporary = path.clone().into_os_string();
-    temporary.push(format!(".partial-{}", std::process::id()));
-    let staged = StagedFile::create(temporary.into())?;
+    let temporary = path.with_added_extension(format!("partial-{}", std::process::id()));
+    let staged = StagedFile::create(temporary)?;
     let summary = write(session, request, &staged.file, progress).await?;
     refuse_existing(path)?;
     staged.commit(path).map_err(|error| Failure::file(path, error))?;

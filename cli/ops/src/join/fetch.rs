@@ -14,7 +14,6 @@ use quorate_platform::identity::Role;
 use quorate_platform::tls::{CheckedServer, coordinator_server_name};
 use quorate_platform::{blocking, key_file, pace};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
-use rustls::crypto::ring;
 use rustls::pki_types::CertificateDer;
 use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, ClientConnection, Error};
@@ -80,9 +79,9 @@ pub(crate) fn anonymous(
     let keys = keys.to_vec();
     let verifier = CheckedServer(Box::new(move |certificate, _, _| {
         let other = || Error::General("its TLS key is not that of --server-key".to_owned());
-        keys.contains(&key_of(certificate)?).then_some(()).ok_or_else(other)
+        keys.contains(&key_of(certificate)?).ok_or_else(other)
     }));
-    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(quorate_platform::tls::provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| Failure::usage(chain(&error)))?
         .dangerous()

@@ -1,6 +1,6 @@
 //! The newcomer's first step: generates its keys and writes the request.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::id::{Domain, MemberId, NetworkName};
@@ -8,6 +8,7 @@ use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
+use quorate_node::host::is_locked;
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
@@ -143,9 +144,7 @@ fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Fail
 /// Returns whether a process has locked a file of the default data directory.
 pub(super) fn is_in_use(folder: &Path) -> bool {
     let entries = fs::read_dir(folder.join("data")).into_iter().flatten().flatten();
-    let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
-    let mut files = files.filter_map(|path| File::open(path).ok());
-    files.any(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    entries.map(|entry| entry.path()).any(|path| path.is_file() && is_locked(&path))
 }
 
 fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Request, Failure> {

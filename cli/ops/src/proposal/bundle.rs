@@ -43,7 +43,7 @@ use crate::session::Session;
 use crate::signing::Signer;
 
 /// The default time in which a bundle must be opened: operators may be hours apart.
-pub(crate) const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
+pub(crate) const VALID_FOR: Duration = Duration::from_hours(12);
 /// The evidence for each dead member. The incarnation attests the same of its host.
 const POWERED_OFF: &str = "powered-off";
 /// The evidence for a dead member whose host stays on.

@@ -227,7 +227,7 @@ mod tests {
         assert!(said.contains("rung 1 1/1"), "{said}");
         assert!(said.contains("people 1 on-call") && said.contains("timers 1800000"), "{said}");
         assert!(said.contains("closing height-grows"), "{said}");
-        assert_eq!(placed.expires, Some(Duration::from_secs(1_800)), "the step's deadline");
+        assert_eq!(placed.expires, Some(Duration::from_mins(30)), "the step's deadline");
         let said = Some(Duration::from_secs(60));
         let sooner = Draft { expires: said, ..draft("repair-data", &[]) };
         assert_eq!(place(sooner, &playbook(), None, &[]).unwrap().expires, said);

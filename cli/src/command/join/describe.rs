@@ -131,7 +131,7 @@ fn next_agent_port(directory: &Path) -> u16 {
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
     let ports = entries.filter_map(|entry| {
         let name = entry.file_name().into_string().ok()?;
-        let cluster = name.strip_prefix("cluster-")?.strip_suffix(".toml")?.parse().ok()?;
+        let cluster = name.strip_circumfix("cluster-", ".toml")?.parse().ok()?;
         Record::read(directory, &cluster).ok()?.last_agent_port()?.checked_add(1)
     });
     ports.max().unwrap_or(AGENT_PORT_DEFAULT)

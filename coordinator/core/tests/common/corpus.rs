@@ -30,10 +30,10 @@ impl Entry {
 }
 
 pub(crate) fn encode(corpus: &Corpus) -> Vec<u8> {
-    lz4_flex::compress_prepend_size(&borsh::to_vec(corpus).expect("it is encoded"))
+    lz4_flex::block::compress_prepend_size(&borsh::to_vec(corpus).expect("it is encoded"))
 }
 
 pub(crate) fn decode(bytes: &[u8]) -> Corpus {
-    let bytes = lz4_flex::decompress_size_prepended(bytes).expect("LZ4");
+    let bytes = lz4_flex::block::decompress_size_prepended(bytes).expect("LZ4");
     borsh::from_slice(&bytes).expect("a corpus")
 }

@@ -3,7 +3,7 @@
 //! An event's id is its entry's index, so `Last-Event-ID` resumes a broken stream at any
 //! coordinator. The stream polls, which works for both sources and survives a failover.
 
-use std::{collections::VecDeque, convert::Infallible, time::Duration};
+use std::{collections::VecDeque, time::Duration};
 
 use axum::{
     extract::{Query, Request, State},
@@ -54,7 +54,7 @@ pub(super) async fn events(
         Some((Event::default().id(leaf.index.to_string()).data(data), follower))
     });
     let events = stream::iter([Event::default().retry(LOOK_EVERY)]).chain(leaves);
-    Ok(Sse::new(events.map(Ok::<_, Infallible>)).keep_alive(KeepAlive::new()).into_response())
+    Ok(Sse::new(events.map(Ok::<_, !>)).keep_alive(KeepAlive::new()).into_response())
 }
 
 impl Follower {

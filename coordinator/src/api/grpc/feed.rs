@@ -141,7 +141,7 @@ impl Turns {
         let wait = |free: u64| free.saturating_sub(now).min(TURN_WAIT_MAX_MS);
         let next = |free| Some(now.saturating_add(wait(free) + TURN_MS));
         let (Ok(free) | Err(free)) =
-            self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+            self.free.try_update(Ordering::Relaxed, Ordering::Relaxed, next);
         Duration::from_millis(wait(free))
     }
 }

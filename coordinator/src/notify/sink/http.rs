@@ -15,7 +15,7 @@ use rustls::{ClientConfig, RootCertStore};
 use super::{ANSWER_BYTES_MAX, SendError};
 
 /// The longest `Retry-After` that is honoured.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
 
 /// The system's root certificates. There are many, so they are read once.
 static SYSTEM_ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
@@ -56,12 +56,11 @@ impl Endpoint {
                 return Err("the URL must begin with https://; http:// is for loopback only".into());
             }
         };
-        let tls =
-            ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-                .with_safe_default_protocol_versions()
-                .map_err(|error| error.to_string())?
-                .with_root_certificates(roots)
-                .with_no_client_auth();
+        let tls = ClientConfig::builder_with_provider(quorate_platform::tls::provider())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| error.to_string())?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let builder = Client::builder()
             .tls_backend_preconfigured(tls)
             .redirect(Policy::none())

@@ -5,10 +5,7 @@
 //! checks every lease, pre-vote and vote. The election timeout is stretched while a host is slow
 //! (`transport::tempo`).
 
-use std::{
-    convert::Infallible,
-    time::{Duration, SystemTime},
-};
+use std::time::{Duration, SystemTime};
 
 use openraft::{
     Instant as _, ServerState, async_runtime::WatchReceiver, errors::Fatal,
@@ -57,7 +54,7 @@ struct Timer {
 }
 
 impl Timer {
-    async fn lead(&mut self) -> Result<Infallible, Fatal<TypeConfig>> {
+    async fn lead(&mut self) -> Result<!, Fatal<TypeConfig>> {
         let elected = Instant::now();
         loop {
             self.heed_other_clocks();
@@ -81,7 +78,7 @@ impl Timer {
         }
     }
 
-    async fn follow(&mut self) -> Result<Infallible, Fatal<TypeConfig>> {
+    async fn follow(&mut self) -> Result<!, Fatal<TypeConfig>> {
         self.handle.set_quiet(false);
         let (config, raft) = (self.config, self.handle.raft().clone());
         let peers = self.handle.peers().clone();

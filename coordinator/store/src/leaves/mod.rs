@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 
 use quorate_attest::merkle::{Frontier, Hash, HashReader, Head, leaf_hash, root_at};
 use quorate_attest::number::TreeSize;
-use redb::{Database, ReadOnlyTable, ReadableDatabase};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 use tokio::sync::watch;
 
 use crate::disk::StoreFile;

@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 use quorate_attest::merkle::{Frontier, Head};
 use quorate_core::Machine;
-use redb::ReadOnlyTable;
+use redb::{ReadOnlyTable, ReadableTable};
 use tokio::sync::OwnedSemaphorePermit;
 
 pub(crate) use crate::codec::snapshot::digest;

@@ -11,7 +11,7 @@ use std::path::Path;
 use quorate_core::{Machine, SnapshotError};
 use redb::backends::InMemoryBackend;
 use redb::{
-    Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable as _,
+    BackendError, Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable as _,
     StorageBackend as _,
 };
 
@@ -59,7 +59,7 @@ fn inspect(directory: &Path, file: StoreFile) -> Option<OpenError> {
     }
 }
 
-fn copy(path: &Path) -> std::io::Result<InMemoryBackend> {
+fn copy(path: &Path) -> Result<InMemoryBackend, BackendError> {
     let (mut file, copy) = (File::open(path)?, InMemoryBackend::new());
     copy.set_len(file.metadata()?.len())?;
     let (mut buffer, mut offset) = (vec![0; BUFFER_BYTES], 0);
@@ -86,7 +86,8 @@ fn newer(transaction: &ReadTransaction, file: StoreFile) -> Option<OpenError> {
 }
 
 fn newer_snapshot(transaction: &ReadTransaction) -> Option<Fault> {
-    let row = transaction.open_table(SNAPSHOT).ok()?.get(0).ok()??;
+    let table = transaction.open_table(SNAPSHOT).ok()?;
+    let row = table.get(0).ok()??;
     // The first byte is the format, which rises with the rules version.
     let refused = Machine::restore(row.value().get(..1)?).err()?;
     matches!(refused, SnapshotError::Format { have, want } if have > want).then(|| {

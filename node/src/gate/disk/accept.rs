@@ -27,7 +27,7 @@ const FILE: Format<Mounted, Forget> = Format::new(
 /// The record of every acceptance, in the agent's data directory.
 pub const ACCEPTED_LOG: &str = "accepted-disks.log";
 /// The time for which an acceptance waits for its start. The disk may be exchanged later.
-pub const ACCEPTED_FOR: Duration = Duration::from_secs(15 * 60);
+pub const ACCEPTED_FOR: Duration = Duration::from_mins(15);
 
 /// Identifies `directory` as it is mounted now, during this boot.
 fn mounted(directory: Option<&Path>) -> Mounted {

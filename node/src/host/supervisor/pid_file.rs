@@ -137,7 +137,7 @@ mod tests {
         let recorded = format!("{}\n", own.text());
         for old in [None, Some(""), Some("7\n")] {
             // A daemon may have opened the file without having written its id yet.
-            for daemon in [None, Some("42\n"), Some("").filter(|_| old != Some(""))] {
+            for daemon in [None, Some("42\n"), (old != Some("")).then_some("")] {
                 let directory = tempfile::tempdir().unwrap();
                 let path = &directory.path().join("pid");
                 old.iter().for_each(|text| fs::write(path, text).unwrap());

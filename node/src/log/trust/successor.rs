@@ -98,7 +98,7 @@ impl Trust {
         tracing::warn!(old = %expected, new = %found, "following a restored log");
         let remembered =
             FormerRegisters::of(&old.history, &old.registers, self.remembered.as_deref());
-        next.remembered = Some(Arc::new(remembered)).filter(|_| !mutant::is("successor-forgets"));
+        next.remembered = (!mutant::is("successor-forgets")).then(|| Arc::new(remembered));
         next.alarm = self.alarm.take().or(next.alarm);
         next.doubt = self.doubt.take().or(next.doubt);
         *self = next;

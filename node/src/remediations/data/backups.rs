@@ -150,7 +150,7 @@ impl Backups {
         let has_check = self.system.has("check") || self.system.snapshots().is_some();
         let why = "nothing checks the contents of a backup; set `check` in [adapter.data] to a \
                    command that fails unless QUORATE_DIR holds usable data";
-        (has_check || mutant::is("unchecked-backup-is-verified")).then_some(()).ok_or(why)
+        (has_check || mutant::is("unchecked-backup-is-verified")).ok_or(why)
     }
 
     /// Returns the newest intact backup of this agent's member.

@@ -8,6 +8,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_platform::proc;
+use walkdir::os::unix::MetadataExt as _;
 
 use super::swap::Directory;
 use super::volume;

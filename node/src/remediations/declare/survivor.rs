@@ -93,7 +93,7 @@ impl Survivor<'_> {
 
 /// Checks once that the member itself reports that it works.
 pub(crate) async fn is_healthy(own: &Probe) -> Result<(), String> {
-    own.confirms_health(PROBE).await.then_some(()).ok_or_else(|| NO_PROBE.to_owned())
+    own.confirms_health(PROBE).await.ok_or_else(|| NO_PROBE.to_owned())
 }
 
 /// Waits until the started member `is_up`. `limit` names the setting that the deadline comes from.

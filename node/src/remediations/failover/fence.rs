@@ -366,7 +366,7 @@ mod tests {
         let devices = PowerProofs(fence(&replaced().0, None));
         let n3: MemberId = "n3".parse().unwrap();
         let proof = (&n3, quorate_attest::id::Digest::of(b"the host of n3 is powered off\n"));
-        let (none, hour) = (Duration::ZERO, Duration::from_secs(3600));
+        let (none, hour) = (Duration::ZERO, Duration::from_hours(1));
         let mut silent = PowerProofs(fence(&replaced().0, None));
         silent.0.devices.insert(n3.clone(), Device::failing());
         tokio::time::sleep(Duration::from_millis(100)).await;

@@ -261,7 +261,7 @@ mod tests {
 
     use super::*;
 
-    const DAY: Duration = Duration::from_secs(86_400);
+    const DAY: Duration = Duration::from_hours(24);
 
     struct Place {
         _directory: tempfile::TempDir,

@@ -93,7 +93,7 @@ impl CometAdapter {
         let peer = |link: &Link| {
             let mut here = known.clone();
             here.retain(|(_, at)| at.ip().to_canonical() == link.address);
-            if here.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+            if here.array_windows().any(|[one, next]| one.0 != next.0) {
                 here.retain(|(_, at)| Some(at.port()) == link.port);
             }
             Peer { address: link.address, member: here.first().map(|it| it.0.clone()) }

@@ -16,7 +16,7 @@ use super::rpc::{HEADERS_MAX, Status, between, within};
 use crate::action::chain::{Conflict, ValidatorName};
 
 /// The age of the oldest block that is searched.
-const LOOK_BACK: Duration = Duration::from_secs(3_600);
+const LOOK_BACK: Duration = Duration::from_hours(1);
 /// The most blocks that are searched: the default of `[evidence] max_age_blocks`.
 const BLOCKS_MAX: u64 = 10_000;
 /// How long a conflict is reported after it was found.

@@ -9,7 +9,7 @@ use quorate_platform::file;
 use toml::{Table, Value};
 
 /// The longest timeout that is believed.
-const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
+const TIMEOUT_MAX: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Timeouts {

@@ -221,7 +221,7 @@ async fn an_old_block_is_overdue_neither_on_an_idle_chain_nor_just_after_a_trans
         assert_eq!(stage.reading().await.participating, Some(true));
         stage.edit(|it| it["consensus_state"] = recorded["consensus_state"].clone());
         let state = stage.state().await;
-        assert!(state.age > Duration::from_secs(86_400) && state.overdue_at > Some(state.age));
+        assert!(state.age > Duration::from_hours(24) && state.overdue_at > Some(state.age));
     }
 }
 

@@ -43,7 +43,7 @@ const REQUEST: &str = "member/.quorate-raise";
 const HEADER: &str = "quorate-raise/v1\n";
 /// The start of 2025, from which the clock counts. Revisions thus keep to 14 digits, which is all that
 /// Lua's clients print.
-const EPOCH: Duration = Duration::from_secs(1_735_689_600);
+const EPOCH: Duration = Duration::from_hours(20089 * 24);
 /// The clock's unit. etcd commits fewer than 100,000 writes a second, so the clock stays ahead of it.
 const TICK: Duration = Duration::from_micros(10);
 /// The distance from a revision that is ahead of the clock. etcd's manual suggests it for a week of writes.

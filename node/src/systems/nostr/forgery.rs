@@ -31,7 +31,7 @@ const EVENTS_MAX: u32 = 256;
 
 /// An older file proposes no ban. It is less than the shipped ban's day, so that a file which is left
 /// behind is not found again when its ban ends.
-const FILE_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+const FILE_AGE_MAX: Duration = Duration::from_hours(12);
 
 /// The sources of the events that proposals name: the table `[adapter.NAME.evidence]`.
 #[derive(Debug, Clone, Deserialize)]

@@ -97,7 +97,7 @@ impl Postgres {
             let wait = Wait::at_most(order.deadline / 3, Duration::from_millis(200));
             let streams = wait.retry(|| async {
                 let is_streaming = self.absent(primary, &[standby], ASK).await?.is_empty();
-                is_streaming.then_some(()).ok_or_else(|| {
+                is_streaming.ok_or_else(|| {
                     format!("commits wait for {standby}, which is still replaying its delayed WAL")
                 })
             });

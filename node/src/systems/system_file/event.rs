@@ -11,7 +11,7 @@ use super::settings::SystemFileError;
 pub(super) const KEYS: &str =
     "name on needs flags prepare begin end lasts cause shows restarts changes_members";
 const LASTS: Duration = Duration::from_secs(30);
-const LASTS_MAX: Duration = Duration::from_secs(30 * 60);
+const LASTS_MAX: Duration = Duration::from_mins(30);
 
 /// The hosts on which an event's commands run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -59,7 +59,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(4);
 const REPAIRS_MAX: usize = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The agent's time to verify is at most an hour, and must also hold the stability window.
-const START_TIMEOUT_MAX: Duration = Duration::from_secs(50 * 60);
+const START_TIMEOUT_MAX: Duration = Duration::from_mins(50);
 
 pub(super) type Parsed<T> = Result<T, SystemFileError>;
 

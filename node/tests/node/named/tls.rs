@@ -43,7 +43,7 @@ impl Pki {
             let params = CertificateParams::new([name.to_owned()]).expect("a name");
             (params.signed_by(&key, &issuer).expect("a certificate"), key)
         };
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = quorate_platform::tls::provider();
         let mut roots = rustls::RootCertStore::empty();
         roots.add(root.der().clone()).expect("a root");
         let clients = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());

@@ -36,7 +36,7 @@ fn anonymous(
 ) -> Arc<ClientConfig> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(authority.certificate().clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = quorate_platform::tls::provider();
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions);
     Arc::new(builder.unwrap().with_root_certificates(roots).with_no_client_auth())
 }

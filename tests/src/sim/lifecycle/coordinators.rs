@@ -27,7 +27,7 @@ struct Files(PathBuf);
 impl SimulatedDisk for Files {
     fn backend(&self, file: StoreFile) -> Box<dyn StorageBackend> {
         let file = File::options().read(true).write(true).open(self.0.join(file.file_name()));
-        Box::new(FileBackend::new(file.expect("a store")).expect("a store that is not in use"))
+        Box::new(FileBackend::new(file.expect("a store")))
     }
 
     fn exists(&self, file: StoreFile) -> bool {

@@ -23,7 +23,7 @@ fn anonymous(site: &Site) -> reqwest::Client {
     let authority = quorate_platform::tls::certificates(&site.deployment.root.join("ca.pem"));
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(authority.expect("a certificate"));
-    let provider = rustls::crypto::ring::default_provider().into();
+    let provider = quorate_platform::tls::provider();
     let tls =
         rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let tls = tls.expect("versions").with_root_certificates(roots).with_no_client_auth();

@@ -125,7 +125,7 @@ fn a_dead_member_is_restarted_through_an_alert_although_the_leader_dies() {
     shell.args(["-c", &format!("quorate() {{ \"$PROGRAM\" \"$@\"; }}; {command}")]);
     shell.env("PROGRAM", &quorate).env("QUORATE_CONFIG", &config).env_remove("QUORATE_CONTEXT");
     stdout(shell.stdin(Stdio::null()));
-    eventually(|| redis.serves("n2").then_some(()).ok_or(redis.deployment.agent_log("n2")));
+    eventually(|| redis.serves("n2").ok_or(redis.deployment.agent_log("n2")));
 
     let board = Board::serve(&quorate, &config, &[], &place.path().join("board.log"));
     let mut browser = Browser::start(place.path());

@@ -143,7 +143,7 @@ impl Site {
         let mut roots = RootCertStore::empty();
         roots
             .add_parsable_certificates(certificates(&self.deployment.path("ca.pem")).expect("PEM"));
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = quorate_platform::tls::provider();
         let config = ClientConfig::builder_with_provider(provider);
         let config = config.with_safe_default_protocol_versions().expect("TLS");
         let config = config.with_root_certificates(roots);

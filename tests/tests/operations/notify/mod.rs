@@ -108,7 +108,7 @@ fn https(deployment: &Deployment, identity: Option<&Path>) -> reqwest::Client {
     use quorate_platform::tls::{certificates, private_key};
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&deployment.root.join("ca.pem")).expect("a CA"));
-    let provider = rustls::crypto::ring::default_provider().into();
+    let provider = quorate_platform::tls::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().expect("versions");
     let builder = builder.with_root_certificates(roots);

@@ -301,5 +301,9 @@ fn decode(text: &str) -> Vec<u8> {
         let at = ALPHABET.iter().position(|known| *known == letter).expect("base64");
         bits.extend((0..6).rev().map(|bit| u8::from((at >> bit) & 1 == 1)));
     }
-    bits.chunks_exact(8).map(|byte| byte.iter().fold(0, |all, bit| all << 1 | bit)).collect()
+    bits.as_chunks::<8>()
+        .0
+        .iter()
+        .map(|byte| byte.iter().fold(0, |all, bit| all << 1 | bit))
+        .collect()
 }

@@ -378,7 +378,7 @@ fn trusting(site: &Site) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let pem = std::fs::read(site.deployment.root.join("ca.pem")).expect("the authority");
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(&pem).expect("PEM")).expect("an authority");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = quorate_platform::tls::provider();
     let config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13]);
     config.expect("TLS 1.3").with_root_certificates(roots)

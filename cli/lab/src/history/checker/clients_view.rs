@@ -65,7 +65,7 @@ fn contradiction(window: &[Sighting], attempts: &[Write]) -> Option<String> {
             let mut times = Vec::from_iter(acknowledged.iter().map(|it| it.ended_ms));
             times.extend([first.at, last.at]);
             times.sort_unstable();
-            let is_steady = times.windows(2).all(|pair| pair[1] - pair[0] <= GAP_MAX);
+            let is_steady = times.array_windows().all(|[last, next]| *next - *last <= GAP_MAX);
             is_steady.then(|| format!("{} writes were acknowledged", acknowledged.len()))
         }
         ServiceState::NotServing

@@ -28,7 +28,7 @@ pub(super) const STEADY_LOOKS: u32 = 6;
 /// Returns the time that the agents get to report a change, which takes them a few probes.
 pub(super) fn report_limit(config: &Config) -> Duration {
     let probe = config.probe.interval.saturating_add(config.probe.timeout);
-    pace::stretch(probe.saturating_mul(6).clamp(Duration::from_secs(30), Duration::from_secs(3600)))
+    pace::stretch(probe.saturating_mul(6).clamp(Duration::from_secs(30), Duration::from_hours(1)))
 }
 
 pub(super) fn set_mode(config: &Config, mode: HostMode) -> Result<(), Failure> {

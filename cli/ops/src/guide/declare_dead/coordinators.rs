@@ -365,8 +365,7 @@ impl Guide<'_> {
             let (summary, steps) = self.ask_to_sign(plan, &[Exchange::PLAN]);
             (("sign-plan", summary), steps)
         } else {
-            let log =
-                Some(plan.report().source.as_str()).filter(|_| plan.charter().coordinators() > 1);
+            let log = (plan.charter().coordinators() > 1).then_some(plan.report().source.as_str());
             let apply = self.on_survivors(&self.reporter.resumes("applies the plan"));
             let mut steps =
                 vec![apply.with_files([Exchange::PLAN].into_iter().chain(log)).optional(waits)];

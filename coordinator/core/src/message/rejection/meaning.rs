@@ -246,8 +246,7 @@ impl RuleRefused {
             };
             let mut text = reason.to_text();
             if text.len() > Sentence::BYTES_MAX {
-                let end = (0..=Sentence::BYTES_MAX).rfind(|at| text.is_char_boundary(*at));
-                text.truncate(end.unwrap_or(0));
+                text.truncate(text.floor_char_boundary(Sentence::BYTES_MAX));
                 text.push_str("... (see `quorate status` for the rest)");
             }
             format!("{name}={text}")

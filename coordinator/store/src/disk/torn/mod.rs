@@ -25,7 +25,7 @@ use std::sync::Arc;
 )]
 use std::sync::Mutex;
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 pub use self::chance::Chance;
 use self::image::{Image, UnsyncedWrite};
@@ -305,39 +305,39 @@ fn place(offset: u64) -> io::Result<usize> {
 }
 
 impl StorageBackend for TornFile {
-    fn len(&self) -> io::Result<u64> {
-        self.read_file(|file| Ok(file.live.len() as u64))
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.read_file(|file| Ok(file.live.len() as u64))?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let start = place(offset)?;
-        self.read_file(|file| {
+        Ok(self.read_file(|file| {
             let bytes = start.checked_add(out.len()).and_then(|end| file.live.get(start..end));
             out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
             Ok(())
-        })
+        })?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(UnsyncedWrite::Length(place(len)?))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(UnsyncedWrite::Length(place(len)?))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.call(|state| {
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.call(|state| {
             if state.syncs_fail {
                 state.refused += 1;
                 return Err(io::Error::from_raw_os_error(EIO));
             }
             state.sync(&self.name)
-        })
+        })?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let start = place(offset)?;
         let end = start.checked_add(data.len());
         if end.is_none_or(|end| self.read_file(|file| Ok(end > file.live.len())).unwrap_or(false)) {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+            return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        self.change(UnsyncedWrite::Write(start, data.to_vec()))
+        Ok(self.change(UnsyncedWrite::Write(start, data.to_vec()))?)
     }
 }

@@ -199,8 +199,8 @@ mod tests {
     fn metadata_service(head: &str) -> Option<&'static str> {
         let keys = r#"{"AccessKeyId": "roleid", "SecretAccessKey": "s", "Token": "roletoken",
             "Expiration": "2999-01-01T00:00:00Z"}"#;
-        Some(if head.contains("security-credentials/backup ") { keys } else { "backup" })
-            .filter(|_| head.contains(" /latest/"))
+        let body = if head.contains("security-credentials/backup ") { keys } else { "backup" };
+        head.contains(" /latest/").then_some(body)
     }
 
     /// Accepts an upload only with a signed checksum if it is `LOCKED`, and only without otherwise.

@@ -186,7 +186,7 @@ impl Hub {
             PING => self.send(from, PONG, &[&[0_u8; 4][..], body.get(4..)?].concat()),
             INVENTORY => {
                 let (kind, list) = body.split_first()?;
-                for hash in after_length(list)?.chunks_exact(32) {
+                for hash in after_length(list)?.as_chunks::<32>().0 {
                     if matches!(*kind, BLOCK | EXTENSIBLE) && self.asked.insert(hash.to_vec()) {
                         self.send(from, GET_DATA, &[&[*kind, 1][..], hash].concat());
                     }
