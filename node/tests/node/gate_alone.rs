@@ -54,7 +54,8 @@ async fn the_survivor_starts_alone_once_and_normally_afterwards() {
     assert_eq!(allowed.start, Start::Alone(token));
     assert!(permission.was_taken());
     assert_eq!(consumed(&gate).await.expect("consumed").at, world.now);
-    assert_eq!(fs::read_to_string(gate.data().join("gate.used")).expect("used"), "1.1\n");
+    let used = fs::read_to_string(gate.data().join("gate.used")).expect("used");
+    assert_eq!(used, include_str!("../fixtures/state-files/gate-used-v1"), "it holds 1.1");
     // It crashed, and its supervisor starts it again: as ever.
     assert_eq!(gate.decide(GateMode::Alone).await.expect("it may").start, Start::Ordinary);
     assert!(permission.withdraw());

@@ -16,10 +16,14 @@ const CONFIGURED: &str = "/etc/fstab";
 /// The file that marks a folder of backups, in which only retention may delete.
 pub(super) const MARKER: &str = ".quorate-backups";
 /// The file in the agent's data directory that names the folder to which it has written backups.
+/// Its path is absolute.
 const USED: Format<OsString, Forget> = Format::new(
     "backups.store",
-    Header::None,
-    Body::Bytes(|path| Ok(path.clone().into_vec()), |bytes| Some(OsString::from_vec(bytes.into()))),
+    Header::CheckedOrBare("quorate-backup-store", 1),
+    Body::Bytes(
+        |path| Ok(path.clone().into_vec()),
+        |bytes| bytes.starts_with(b"/").then(|| OsString::from_vec(bytes.into())),
+    ),
     "the next backup writes it again",
 );
 
@@ -97,7 +101,16 @@ pub(super) fn note_used(store: &Path, data_dir: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
     use super::*;
+
+    #[test]
+    fn the_frozen_file_and_a_released_bare_path_open() {
+        let frozen = include_bytes!("../../../tests/fixtures/state-files/backup-store-v1");
+        assert_eq!(assert_frozen(&USED, frozen), "/mnt/backups/kv");
+        assert_upgrades(&USED, b"/mnt/backups/kv", frozen);
+    }
 
     #[test]
     fn mount_points_are_read_without_comments_swap_and_escapes() {

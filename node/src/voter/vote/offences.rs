@@ -15,10 +15,14 @@ use quorate_attest::proposal::Proposal;
 use quorate_platform::state_file::{Body, Format, Header, Refuse};
 use serde::{Deserialize, Serialize};
 
-/// The file is one JSON document, which states its version itself.
-const FILE: Format<Document, Refuse> =
-    Format::new("offences.json", Header::None, Body::JSON, "restore or delete it");
-/// The version of the file's format.
+/// The body is one JSON document, which releases wrote without a header.
+const FILE: Format<Document, Refuse> = Format::new(
+    "offences.json",
+    Header::CheckedOrBare("quorate-offences", 2),
+    Body::JSON,
+    "restore or delete it",
+);
+/// The version that the document states itself.
 const VERSION: u32 = 1;
 /// The most entries. A further one replaces the oldest.
 const ENTRIES_MAX: usize = 2_048;
@@ -158,4 +162,18 @@ fn digest_of((cluster, target, id): Named<'_>) -> String {
 
 fn last_decision((cluster, target, _): Named<'_>, history: &History) -> Option<u64> {
     history.last_on(cluster, target).map(|last| last.number.get())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_world::state_file::{assert_frozen, assert_upgrades};
+
+    use super::*;
+
+    #[test]
+    fn the_frozen_and_the_released_file_open() {
+        let frozen = include_bytes!("../../../tests/fixtures/state-files/offences-v2");
+        assert_eq!(assert_frozen(&FILE, frozen).offences.len(), 1);
+        assert_upgrades(&FILE, include_bytes!("../../../tests/node/vote/offences-v1.json"), frozen);
+    }
 }

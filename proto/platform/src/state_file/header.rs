@@ -13,6 +13,9 @@ pub enum Header {
     ///
     /// The last version is the newest. Those before the first are of releases that wrote no checksum.
     Checked(&'static str, RangeInclusive<u32>),
+    /// Like [`Self::Checked`] with one version. It also opens a bare body, as releases or people wrote it,
+    /// so the body's parser must refuse a damaged header.
+    CheckedOrBare(&'static str, u32),
     /// The kind and version. The 32 bytes of the body's digest follow.
     BinaryChecksum(&'static str, u32),
     /// The kind and version alone, for a body that is empty or consists of signed notes.
@@ -24,9 +27,10 @@ pub enum Header {
 impl Header {
     fn kind(&self) -> Option<&'static str> {
         match self {
-            Self::Checked(kind, _) | Self::BinaryChecksum(kind, _) | Self::Unchecked(kind, _) => {
-                Some(kind)
-            }
+            Self::Checked(kind, _)
+            | Self::CheckedOrBare(kind, _)
+            | Self::BinaryChecksum(kind, _)
+            | Self::Unchecked(kind, _) => Some(kind),
             Self::None => None,
         }
     }
@@ -35,7 +39,9 @@ impl Header {
     pub(super) const fn version(&self) -> u32 {
         match self {
             Self::Checked(_, versions) => *versions.end(),
-            Self::BinaryChecksum(_, version) | Self::Unchecked(_, version) => *version,
+            Self::CheckedOrBare(_, version)
+            | Self::BinaryChecksum(_, version)
+            | Self::Unchecked(_, version) => *version,
             Self::None => 0,
         }
     }
@@ -43,11 +49,12 @@ impl Header {
     /// Returns the bytes that lie between the first line and `body`.
     fn checksum(&self, version: u32, body: &[u8]) -> Vec<u8> {
         match self {
-            Self::Checked(_, versions) if versions.contains(&version) => {
+            Self::Checked(_, versions) if !versions.contains(&version) => Vec::new(),
+            Self::Checked(..) | Self::CheckedOrBare(..) => {
                 format!("{}\n", Digest::of(body)).into_bytes()
             }
             Self::BinaryChecksum(..) => Digest::of(body).as_bytes().to_vec(),
-            Self::Checked(..) | Self::Unchecked(..) | Self::None => Vec::new(),
+            Self::Unchecked(..) | Self::None => Vec::new(),
         }
     }
 
@@ -60,7 +67,12 @@ impl Header {
     /// Checks the header of the file `bytes`, and returns its body.
     pub(super) fn body_of<'a>(&self, bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
         let Some(kind) = self.kind() else { return Ok(bytes) };
-        let (found, rest) = first_line(kind, bytes).ok_or(Fault::Damaged)?;
+        let Some((found, rest)) = first_line(kind, bytes) else {
+            return matches!(self, Self::CheckedOrBare(..)).then_some(bytes).ok_or(Fault::Damaged);
+        };
+        if matches!(self, Self::CheckedOrBare(_, version) if found < *version) {
+            return Err(Fault::Damaged);
+        }
         if found > self.version() {
             return Err(Fault::Newer { found, known: self.version() });
         }
