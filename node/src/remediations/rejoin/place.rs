@@ -12,11 +12,13 @@ use quorate_proto::shell;
 use crate::action::{
     Action, ConditionResult, Execution, Measure, MeasuredEffect, Precondition, Prepared, Witness,
 };
+use crate::host::disk_identity::REPLACING;
 use crate::host::{Contents, GateConfig, Place};
 
 const HOST: &str = "host";
 const DIRECTORY: &str = "directory";
 const MARKER: &str = "marker";
+const NO_REPLACEMENT: &str = "no-replacement";
 
 /// Measures the place, for a readmission without a join.
 pub(super) fn measure(config: &GateConfig) -> Witness {
@@ -51,7 +53,8 @@ pub(crate) fn empty_place_conditions(config: &GateConfig, action: &Action) -> Ve
     place_conditions(config, action, |place| Ok(place.data()?.is_empty()))
 }
 
-/// Checks that `action` names this host and this directory, and that the directory `is_empty`.
+/// Checks that `action` names this host and this directory, that the directory `is_empty`, and that no
+/// unfinished replacement keeps its gate closed.
 pub(super) fn place_conditions(
     config: &GateConfig,
     action: &Action,
@@ -88,11 +91,20 @@ pub(super) fn place_conditions(
         );
         Precondition::new(CONTENTS, ConditionResult::No, fact)
     };
-    vec![
+    let mut conditions = vec![
         is(HOST, place.host == named(HOST), &place.host),
         is(DIRECTORY, place.is_at(named(DIRECTORY)), &path),
         contents,
-    ]
+    ];
+    if place.check_whole().is_err() {
+        let fact = format!(
+            "{} keeps the gate closed; restart the agent, which puts the old data back, or remove \
+             that file if it stays",
+            directory.join(REPLACING).display()
+        );
+        conditions.push(Precondition::new(NO_REPLACEMENT, ConditionResult::No, fact));
+    }
+    conditions
 }
 
 /// Checks that `action` names this host and this directory, for a join that empties the directory itself.

@@ -289,6 +289,24 @@ async fn a_join_keeps_the_data_that_a_rollback_or_a_wipe_replaced() {
 }
 
 #[tokio::test]
+async fn an_unfinished_replacement_refuses_a_join_before_anything_changes() {
+    let case = Case::new(Promotion::AfterCatchUp, serves(), &[]).await;
+    let flag = case.system.path(".quorate-replacing");
+    fs::create_dir(flag.parent().unwrap()).unwrap();
+    fs::write(&flag, "work\n").unwrap();
+    let Prepared { action, plan, .. } = &case.prepared;
+    let prepared = case.adapter.prepare(action, plan, SHORT).await.unwrap();
+    assert_eq!(prepared.unmet().unwrap().name, "no-replacement");
+    let seat = place::seat_conditions(&case.system.gate, action, false);
+    assert!(Precondition::require(&seat).unwrap_err().contains("restart the agent"));
+    assert_eq!(case.execute().await, Answer::RefusedPrecondition);
+    assert_eq!(case.calls(), "");
+    fs::remove_file(&flag).unwrap();
+    assert_eq!(case.execute().await, Answer::Applied);
+    assert_eq!(case.end().await, (true, true));
+}
+
+#[tokio::test]
 async fn a_readmission_needs_the_named_host_and_empty_directory() {
     let base = tempfile::tempdir().unwrap();
     let directory = base.path().join("n2");
