@@ -21,7 +21,8 @@ use std::process::ExitCode;
 use crate::command::Cli;
 
 /// A coordinator makes many small allocations, on which glibc's allocator spent a tenth of its CPU
-/// time. mimalloc is built without huge pages, which would nearly double an idle daemon's memory.
+/// time. `.cargo/config.toml` builds mimalloc without huge pages, which would nearly double an idle
+/// daemon's memory.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
