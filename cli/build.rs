@@ -26,7 +26,7 @@ fn commit() -> Option<String> {
 }
 
 /// Returns the profile's name. Cargo's variable `PROFILE` calls `dist` a release, but the output
-/// directory is `<profile>/build/<package>/out`.
+/// directory is `<profile>/build/<package>/<hash>/out`.
 fn profile() -> Option<String> {
     let out = std::env::var_os("OUT_DIR")?;
     let folder = Path::new(&out).ancestors().skip_while(|it| !it.ends_with("build")).nth(1)?;
