@@ -121,8 +121,8 @@ impl Rejoin {
                 }
             }
             Promotion::AfterCatchUp => {
-                let listed = system.list().await.ok();
-                let is_voter = listed.as_ref().map(|all| all.iter().any(|it| it.votes));
+                let listed = system.list().await;
+                let is_voter = listed.as_ref().ok().map(|all| all.iter().any(|it| it.votes));
                 if is_voter == Some(true) {
                     // It may have been promoted by hand while this agent was down.
                     system.note_vote()?;
@@ -134,7 +134,11 @@ impl Rejoin {
                     return Ok(());
                 }
                 // A voter that is not this member is an old entry, which the witness may not name.
-                staying.extend(listed.iter().flatten().filter(|it| it.votes).map(|it| it.id));
+                // So without this list, nothing is removed.
+                if listed.is_err() {
+                    service.kill().await?;
+                }
+                staying.extend(listed?.iter().filter(|it| it.votes).map(|it| it.id));
             }
         }
         self.undo(&mut *system, &staying).await

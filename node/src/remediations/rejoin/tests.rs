@@ -273,6 +273,10 @@ async fn an_interrupted_join_leaves_an_old_voter_that_its_witness_does_not_name(
     case.prepared.witness = Witness::default();
     let token = FencingToken { incarnation: Incarnation::MIN, number: DecisionNumber::MIN };
     place::open_gate(&case.system.gate, &case.prepared.action, token).unwrap();
+    case.system.state.send_modify(|state| state.failing = vec!["list"]);
+    case.adapter.clean_up(&case.prepared).await;
+    assert_eq!(case.calls(), "list+", "a second list would show the voter as new");
+    case.system.state.send_modify(|state| (state.failing, state.calls) = (vec![], vec![]));
     case.adapter.clean_up(&case.prepared).await;
     assert_eq!(case.calls(), "list+ list+");
     assert!(!case.system.path(".quorate-identity").exists(), "it is undone");
