@@ -221,3 +221,27 @@ fn generate_keys(
     };
     Ok(Keys::new(signing, tls::request(folder, Some(identity), &[], false)?.pem()))
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::id::JournalInstance;
+    use quorate_node::journal::{Journal, Owner};
+
+    use super::*;
+
+    #[test]
+    fn a_folder_is_moved_aside_only_after_its_journal_is_closed() {
+        let base = tempfile::tempdir().unwrap();
+        let folders = [base.path().join("agent")];
+        let data = folders[0].join("data");
+        fs::create_dir_all(&data).unwrap();
+        let owner = Owner::new("q.org/agent/n1".parse().unwrap(), "kv".parse().unwrap());
+        let instance = JournalInstance::from_bytes([7; 16]);
+        let journal = Journal::create(&data.join("journal.redb"), &owner, instance).unwrap();
+
+        let refusal = make_room(&folders, true).unwrap_err();
+        assert!(refusal.to_string().contains("a running daemon uses it"), "{refusal}");
+        drop(journal);
+        assert!(make_room(&folders, true).unwrap()[0].join("data/journal.redb").exists());
+    }
+}
