@@ -31,11 +31,12 @@ pub fn is_optimised() -> bool {
 
 fn sibling(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("the path of this test");
-    let mut beside = test.ancestors().skip(1).take(2).map(|folder| folder.join(name));
-    beside.find(|path| path.is_file()).unwrap_or_else(|| {
-        let profile = test.ancestors().nth(2).unwrap_or(&test).display();
+    // Cargo keeps a test's program some levels below the profile's folder, and promises no layout.
+    let mut above = test.ancestors().skip(1).map(|folder| folder.join(name));
+    above.find(|path| path.is_file()).unwrap_or_else(|| {
+        let test = test.display();
         panic!(
-            "there is no {profile}/{name}: the whole-system tests run the real binaries; build \
+            "there is no {name} above {test}: the whole-system tests run the real binaries; build \
              them first, with the same profile and target directory: cargo build -p quorate -p \
              quorate-tests; {VARIABLE} names another quorate"
         )
