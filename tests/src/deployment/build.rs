@@ -212,7 +212,13 @@ impl<'a> Builder<'a> {
             Adapter::Etcd => "etcd",
             Adapter::Nip86 => "nip86",
         };
-        let (network, members) = (self.network(), self.members.join(","));
+        // An etcd that has only a name would get certificates, and these speak plain HTTP.
+        let member = |(at, name): (usize, &String)| match self.options.adapter {
+            Adapter::Etcd => format!("{name}={}", self.member_address(at)),
+            Adapter::Process | Adapter::Counted | Adapter::Nip86 => name.clone(),
+        };
+        let members = Vec::from_iter(self.members.iter().enumerate().map(member)).join(",");
+        let network = self.network();
         let (coordinators, port) = (self.options.coordinators.to_string(), self.port.to_string());
         let operators = self.operators.join(",");
         let hosts = self.topology().init_hosts(self.options.coordinators);
