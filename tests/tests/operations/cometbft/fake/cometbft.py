@@ -20,13 +20,12 @@ import socketserver
 import sys
 import threading
 import time
+import tomllib
 from datetime import UTC, datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
-
-import tomllib
 
 Json = dict[str, Any]
 
