@@ -56,7 +56,7 @@ async fn a_frame_with_a_false_header_is_refused() {
             Code::Internal,
         ),
         ("a single field twice: the last one counts", STATUS, honest(&twice), &[], Code::Ok),
-        ("two messages: the first one counts", STATUS, honest(&stale).repeat(2), &[], Code::Ok),
+        ("two messages", STATUS, honest(&stale).repeat(2), &[], Code::Internal),
         (
             "a second message that is none",
             STATUS,
