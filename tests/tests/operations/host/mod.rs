@@ -93,7 +93,15 @@ impl Operators<'_> {
         let json: serde_json::Value = serde_json::from_slice(&created.stdout).unwrap_or_default();
         let id = json["proposal"]["id"].as_str();
         let id = id.unwrap_or_else(|| panic!("{}", manual::transcript(&created)));
-        self.0.quorate(&[&["vote", "approve", id, "--context", "ben", "--confirm"], more].concat())
+        let vote = ["vote", "approve", id, "--context", "ben", "--confirm"];
+        let voted = self.0.quorate(&[&vote[..], more].concat());
+        if !manual::transcript(&voted).contains("has ended: decided") {
+            return voted;
+        }
+        // The observers approve a local action whose preconditions pass, and may be faster than ben.
+        let shown = self.0.json(&["proposal", "show", id]);
+        let token = shown["proposal"]["token"].as_str().unwrap_or_else(|| panic!("{shown}"));
+        self.0.quorate(&[&["decision", "show", token][..], more].concat())
     }
 
     fn outcome(self, output: &Output) -> (bool, String) {
