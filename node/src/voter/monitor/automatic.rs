@@ -160,6 +160,10 @@ impl Monitor {
             return;
         }
         for suspicion in state.liveness.suspicions(now) {
+            // It arose during this round, so the facts held here may be those of an earlier failure.
+            if !state.asked_about.contains(&suspicion.member) {
+                continue;
+            }
             // Its gate would refuse a restart.
             if view.isolations().closed_by(&self.cluster, &suspicion.member).is_some() {
                 continue;

@@ -175,6 +175,8 @@ struct MonitorState {
     /// Whether the own member was still starting at its last failed probe.
     is_starting: bool,
     unstarted: unstarted::Unstarted,
+    /// The suspects whose facts this round has asked for.
+    asked_about: BTreeSet<MemberId>,
     /// The suspects that their own agents find neither crashed nor hung.
     spared: BTreeSet<MemberId>,
     /// The suspects whose data rules out a restart.
@@ -224,6 +226,7 @@ impl Monitor {
             accusations: conflicts::Accusations::default(),
             is_starting: false,
             unstarted: unstarted::Unstarted::default(),
+            asked_about: BTreeSet::new(),
             spared: BTreeSet::new(),
             wrong_data: BTreeSet::new(),
         };
@@ -286,6 +289,7 @@ impl Monitor {
         let (quorum, cluster) = (Arc::clone(&self.quorum), self.cluster.clone());
         let suspicions = state.liveness.suspicions(self.clock.now());
         let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
+        state.asked_about = suspects.iter().cloned().collect();
         let (tell, readings) = (tell.clone(), self.readings_for_restarts());
         beside(async move {
             let proposals =
