@@ -22,13 +22,15 @@ use super::Halt;
 use super::undo::confirmed_view;
 use crate::action::{Action, Adapter, Order, Plan, Prepared, plan_of};
 use crate::execute::Executor;
-use crate::journal::{ArmedUndo, JournalError};
+use crate::journal::{ArmedUndo, Entry, JournalError};
 use crate::log::trust::{DURATION_PARAMS, View};
 use crate::systems;
 
 /// The interval between two checks of one restriction.
 const INTERVAL: Span = Span::from_secs(15);
 const NO_ANSWER: &str = "the adapter does not answer";
+const NOT_MEASURED: &str = "another journal imposed it, so this one cannot tell whether it is in \
+                            place; propose it again";
 
 /// The last check of each restriction in force.
 #[derive(Debug, Default)]
@@ -112,6 +114,12 @@ pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), 
     Ok(())
 }
 
+/// Returns whether `entry` imposed a restriction that is in force. The journal must then keep its
+/// measurement.
+pub(super) fn is_in_force(view: &View, entry: &Entry, now: LogTime) -> bool {
+    view.imposed().in_force(&entry.cluster, now).any(|it| it.proposal == entry.proposal)
+}
+
 /// Returns the restrictions that this agent keeps in force; `None` if the log cannot tell now. Among the
 /// bans, it leaves out one of its own member and those that it found harmful.
 fn to_enforce<'a>(executor: &'a Executor, view: &'a View, now: LogTime) -> Option<Vec<Duty<'a>>> {
@@ -154,10 +162,12 @@ async fn check(
     (duty, plan): (&Duty<'_>, &Plan),
     before: &mut Option<Prepared>,
 ) -> Result<Result<(), String>, Halt> {
+    let proposal = duty.proposal;
     if before.is_none() && duty.was_applied {
-        // The journal forgets the entry once its proposal has expired.
-        let (cluster, token) = (executor.cluster.clone(), duty.token);
-        let first = executor.journal.with(move |it| it.entry(&cluster, token)?.prepared.clone());
+        let first = executor.journal.with(move |journal| {
+            let mut started = journal.entries().filter(|it| it.started.is_some());
+            started.find(|it| it.proposal == proposal)?.prepared.clone()
+        });
         *before = first.await?;
     }
     let measure = executor.deadlines.measure;
@@ -171,7 +181,10 @@ async fn check(
     if prepared.why_not().is_some() {
         return Ok(Ok(()));
     }
-    let proposal = duty.proposal;
+    // A program's effect shows only as a change, so it would look lost against a measurement of now.
+    if before.is_none() && duty.was_applied && !adapter.is_built_in(duty.action) {
+        return Ok(Err(NOT_MEASURED.to_owned()));
+    }
     let armed = executor
         .journal
         .with(move |journal| journal.undos().find(|undo| undo.proposal == proposal).cloned());

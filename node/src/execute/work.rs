@@ -274,8 +274,10 @@ impl Worker {
         let (view, name) = (self.executor.view.borrow().clone(), self.executor.name.clone());
         // A clock that is ahead must not make this agent forget early.
         let now = view.head().map_or(now, |head| now.min(head.as_of().to_log_time()));
-        let has_ended =
-            move |entry: &Entry| view.held(&entry.into(), &name) == DecisionStatus::Ended;
+        let has_ended = move |entry: &Entry| {
+            view.held(&entry.into(), &name) == DecisionStatus::Ended
+                && !super::reapply::is_in_force(&view, entry, now)
+        };
         let swept = self.executor.journal.with(move |journal| journal.forget(now, has_ended));
         swept.await.map_err(Halt::from)?.map_err(JournalError::from).map_err(Halt::from)?;
         Ok(())

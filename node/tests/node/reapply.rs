@@ -185,16 +185,33 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
 }
 
 impl Site {
-    /// Returns an agent that has imposed a restriction of `kind`, by the log, through the FAKE program.
-    fn restricted(kind: Kind, params: &[&str]) -> Self {
+    /// Returns an agent that has imposed a restriction of `kind` through the FAKE program.
+    async fn restricted(kind: Kind, params: &[&str]) -> Self {
+        let mut site = Self::with_program(kind);
+        let proposal = site.world.proposal(kind, "member:n4", &["n1"], params);
+        let index = site.world.decide(&proposal, None);
+        site.stage.view.send_replace(site.world.trust().view());
+        site.stage.executor.carry_out(&site.world.certificate(index)).await.expect("no halt");
+        over_with(&mut site.world, 1, index, "n1", (Answer::Applied, Effect::Effective));
+        fs::remove_file(site.directory.path().join("executed")).expect("the program has run");
+        site
+    }
+
+    /// Returns an agent whose journal knows nothing of the restriction that the log says it imposed.
+    fn restricted_by_another_journal(kind: Kind, params: &[&str]) -> Self {
+        let mut site = Self::with_program(kind);
+        site.execute_on("n1", 1, kind, params);
+        fs::write(site.list(), "").expect("the restriction");
+        site
+    }
+
+    fn with_program(kind: Kind) -> Self {
         let mut site = Self::new();
         let table = format!(
             "[adapter.exec]\nkinds = [\"{kind}\"]\ncommand = [\"sh\", \"-c\", '''{PROGRAM}''', {:?}]",
             site.directory.path()
         );
         site.stage.executor.adapters = Adapters::none().with(configured(kind, &table));
-        site.execute_on("n1", 1, kind, params);
-        fs::write(site.list(), "").expect("the restriction");
         site
     }
 
@@ -215,7 +232,7 @@ impl Site {
 #[tokio::test]
 async fn an_isolation_or_a_halt_is_imposed_again_until_it_is_lifted() {
     for (kind, lift) in [(Kind::IsolateMember, Kind::UnisolateMember), (Kind::Halt, Kind::Resume)] {
-        let mut site = Site::restricted(kind, &[]);
+        let mut site = Site::restricted(kind, &[]).await;
         assert!(site.outlasts_restart().await, "{kind}");
         site.after(20).await;
         assert_eq!(site.executed().len(), 1, "{kind} is still in effect");
@@ -228,7 +245,7 @@ async fn an_isolation_or_a_halt_is_imposed_again_until_it_is_lifted() {
 
 #[tokio::test]
 async fn a_mode_ends_only_on_the_hosts_that_resume_and_keeps_its_end() {
-    let mut site = Site::restricted(Kind::Quiesce, &["for-ms 50000"]);
+    let mut site = Site::restricted(Kind::Quiesce, &["for-ms 50000"]).await;
     site.execute_on("n2", 2, Kind::Resume, &[]);
     assert!(site.outlasts_restart().await);
     assert!(site.executed()[0].contains("30000"), "{:?}", site.executed());
@@ -238,7 +255,7 @@ async fn a_mode_ends_only_on_the_hosts_that_resume_and_keeps_its_end() {
 
 #[tokio::test]
 async fn a_host_that_missed_its_clusters_resume_does_not_halt_it_again() {
-    let mut site = Site::restricted(Kind::Halt, &[]);
+    let mut site = Site::restricted(Kind::Halt, &[]).await;
     let resume = site.world.proposal(Kind::Resume, "cluster:demo", &["n2", "n3"], &[]);
     let index = site.world.decide(&resume, None);
     site.report((2, index), [Effect::Effective; 2]);
@@ -247,7 +264,19 @@ async fn a_host_that_missed_its_clusters_resume_does_not_halt_it_again() {
 
 #[tokio::test]
 async fn a_closed_gate_is_not_imposed_again() {
-    assert!(!Site::restricted(Kind::IsolateMember, &["gate closed"]).outlasts_restart().await);
+    let mut site = Site::restricted(Kind::IsolateMember, &["gate closed"]).await;
+    assert!(!site.outlasts_restart().await);
+}
+
+#[tokio::test]
+async fn a_restriction_in_place_is_not_executed_again_after_a_restart_or_by_another_journal() {
+    let own = Site::restricted(Kind::Halt, &[]).await;
+    for mut site in [own, Site::restricted_by_another_journal(Kind::Halt, &[])] {
+        site.after(20).await;
+        site.checks = Checks::default();
+        site.after(20).await;
+        assert_eq!(site.executed(), Vec::<String>::new());
+    }
 }
 
 #[tokio::test]
