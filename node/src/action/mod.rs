@@ -22,6 +22,8 @@ mod preflight;
 mod reader;
 pub mod role;
 mod snapshots;
+pub mod step;
+pub mod system;
 pub mod witness;
 
 use std::collections::BTreeMap;
@@ -53,6 +55,7 @@ pub use self::reader::MemberReader;
 pub use self::reader::{DiskError, DiskOpener, Unsaved};
 use self::role::Roles;
 pub use self::snapshots::Snapshots;
+use self::step::{Done, Step, StepError};
 pub use self::witness::{Measure, Witness};
 use crate::host::orphan::kill_orphans;
 
@@ -229,6 +232,13 @@ pub struct Order {
 }
 
 impl Order {
+    /// Returns the limits of a step that starts now, and may take the whole deadline.
+    #[must_use]
+    pub fn step(&self) -> Step {
+        let end = tokio::time::Instant::now() + self.deadline;
+        Step { tag: self.proposal, end, stop: self.stop.clone() }
+    }
+
     /// Runs `work`, or drops it and returns `None` when operators abandon the action.
     pub(crate) fn unless_abandoned<F: Future>(
         &self,
@@ -317,6 +327,26 @@ impl Execution {
     }
 }
 
+impl From<StepError> for Execution {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::Refused(why) => Self::refused(why),
+            StepError::Failed(why) => Self::failed(why),
+            StepError::Unknown(why) => Self::unknown(why),
+        }
+    }
+}
+
+impl From<Result<Done, StepError>> for Execution {
+    fn from(ended: Result<Done, StepError>) -> Self {
+        match ended {
+            Ok(Done::Changed(detail)) => Self::applied(detail),
+            Ok(Done::Already(detail)) => Self::new(Answer::AlreadyApplied, detail),
+            Err(error) => error.into(),
+        }
+    }
+}
+
 /// The result of [`Adapter::verify`]: the effect and its measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MeasuredEffect {
@@ -340,7 +370,7 @@ impl MeasuredEffect {
 }
 
 /// A measurement of a target. Taking it needs no token and has no effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observation {
     /// The signals by name.
     pub signals: BTreeMap<String, Measure>,

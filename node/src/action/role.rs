@@ -32,6 +32,21 @@ pub struct Roles<'a> {
 }
 
 impl Roles<'_> {
+    /// Returns these roles, and those of `other` that they lack.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        Self {
+            cluster: self.cluster.or(other.cluster),
+            member: self.member.or(other.member),
+            detector: self.detector.or(other.detector),
+            bans: self.bans.or(other.bans),
+            reader: self.reader.or(other.reader),
+            starts: self.starts.or(other.starts),
+            chain: self.chain.or(other.chain),
+            rehearsal: self.rehearsal.or(other.rehearsal),
+        }
+    }
+
     /// Returns the member's [position](ClusterView::position), if the adapter can measure one now.
     pub async fn position(self, deadline: Duration) -> Option<u64> {
         self.cluster?.position(deadline).await

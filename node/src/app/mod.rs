@@ -29,6 +29,7 @@ mod signals;
 mod steps;
 mod stops;
 mod upkeep;
+mod work;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,7 +44,7 @@ use quorate_platform::key_file::{self, KeyFileError};
 use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{BadAddress, Transport};
 use thiserror::Error;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -62,25 +63,18 @@ use self::shared::{AgentHandles, kept_trust};
 use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::execute::preflight::Preflighter;
-use crate::execute::record::{self, Records, Uploader};
-use crate::execute::report::Reporter;
-use crate::execute::starter::Starter;
-use crate::execute::work::Worker;
-use crate::execute::{Executor, process_nonce};
+use crate::execute::process_nonce;
+use crate::execute::record::Records;
 use crate::gate::disk::follow_disk;
-use crate::gate::stopper::Stopper;
 use crate::gate::{Gatekeeper, GatekeeperContext, Holding};
 use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
-use crate::host::identity::HostIdentity;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::legacy;
 use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
-use crate::probe::Probe;
 use crate::remediations::table::AdapterConfigError;
 use crate::telemetry::Readings;
 
@@ -385,60 +379,6 @@ impl Running {
             self.spawn("fence", probe.run(config.probe.interval, config.probe.timeout));
         }
         (cut_off, fenced)
-    }
-
-    fn work(
-        &mut self,
-        executor: Executor,
-        (stopper, probe): (Stopper, Option<Probe>),
-        link: Link,
-        identity: HostIdentity,
-    ) {
-        let following = link.clone().follow_charter(executor.view.clone());
-        let preferring =
-            Box::pin(link.clone().prefer_own_party(executor.name.clone(), executor.view.clone()));
-        self.until_stopped("coordinators", async move {
-            tokio::select! {
-                () = following => {}
-                () = preferring => {}
-            }
-        });
-        let preflighter = Preflighter::new(&executor, link, &stopper.data_dir).identified(identity);
-        let stop = self.stop.clone();
-        self.spawn("preflight", async move {
-            preflighter.run(stop).await;
-            Ok(())
-        });
-        if executor.adapters.starts().is_some() {
-            let own = (stopper.member.clone(), probe);
-            let starter = Starter::new(&executor, own, stopper.data_dir.clone());
-            let stop = self.stop.clone();
-            self.spawn("starter", async move {
-                stop.run_until_cancelled(starter.run()).await.unwrap_or(Ok(())).map_err(text)
-            });
-        }
-        let reporter = Reporter::new(
-            executor.name.clone(),
-            executor.journal.clone(),
-            Arc::clone(&executor.quorum),
-            executor.view.clone(),
-        );
-        let uploader = Uploader::new(
-            executor.name.clone(),
-            executor.records.clone(),
-            executor.journal.clone(),
-            Arc::clone(&executor.quorum),
-        );
-        let (done, wake) = mpsc::channel(1);
-        let worker = Worker { executor, stopper, done };
-        let stop = self.stop.clone();
-        self.spawn("uploader", async move { record::carry(uploader, stop).await.map_err(text) });
-        let stop = self.stop.clone();
-        self.spawn("executor", async move { Box::pin(worker.run(stop)).await.map_err(text) });
-        let stop = self.stop.clone();
-        self.spawn("reporter", async move {
-            crate::execute::work::report(reporter, wake, stop).await.map_err(text)
-        });
     }
 }
 

@@ -10,4 +10,5 @@ pub(crate) mod modes;
 pub(crate) mod named;
 pub(crate) mod rejoin;
 pub(crate) mod restart;
+mod system;
 pub(crate) mod table;

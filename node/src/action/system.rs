@@ -1,0 +1,27 @@
+//! A guarded system, as the agent sees it: the primitives that it has.
+
+use std::sync::Arc;
+
+use super::alone::StartAlone;
+use super::chain::Chain;
+use super::role::{Bans, ClusterView, Detector, Starts};
+use super::{Adapter, MemberReader};
+
+/// The primitives of one system on this host. It leaves out those that it lacks.
+#[derive(Debug, Clone, Default)]
+#[allow(missing_docs, reason = "each role is what its type describes")]
+pub struct System {
+    /// Its name in messages.
+    pub name: &'static str,
+    /// Limitations of the real system.
+    pub gaps: &'static [&'static str],
+    pub reader: Option<Arc<dyn MemberReader>>,
+    pub cluster: Option<Arc<dyn ClusterView>>,
+    pub chain: Option<Arc<dyn Chain>>,
+    pub detector: Option<Arc<dyn Detector>>,
+    pub bans: Option<Arc<dyn Bans>>,
+    pub starts: Option<Arc<dyn Starts>>,
+    pub rehearsal: Option<Arc<dyn StartAlone>>,
+    /// The common procedures over its primitives. Each executes the kinds that it describes.
+    pub procedures: Vec<Arc<dyn Adapter>>,
+}

@@ -1,0 +1,193 @@
+//! The adapter of a guarded system. It passes each action to the procedure for its kind.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::ProposalId;
+use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
+
+use crate::action::role::Roles;
+use crate::action::system::System;
+use crate::action::{
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan, Preflight,
+    PrepareRefused, Prepared,
+};
+
+#[derive(Debug)]
+struct SystemAdapter {
+    system: System,
+    procedures: Vec<(Description, Arc<dyn Adapter>)>,
+}
+
+impl System {
+    /// Returns the adapter that executes actions with these primitives.
+    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
+        let described = |procedure: &Arc<dyn Adapter>| (procedure.describe(), procedure.clone());
+        let procedures = self.procedures.iter().map(described).collect();
+        Arc::new(SystemAdapter { system: self, procedures })
+    }
+}
+
+impl SystemAdapter {
+    fn of(&self, kind: Kind) -> Result<&dyn Adapter, PrepareRefused> {
+        let found = self.procedures.iter().find(|(about, _)| about.kinds.contains(&kind));
+        found.map(|(_, procedure)| &**procedure).ok_or(PrepareRefused::KindUnknown { kind })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &dyn Adapter> {
+        self.procedures.iter().map(|(_, procedure)| &**procedure)
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Adapter for SystemAdapter {
+    fn describe(&self) -> Description {
+        let mut all = Description::judging(self.system.name, &[], self.system.gaps);
+        for (one, _) in &self.procedures {
+            all.kinds.extend(&one.kinds);
+            all.judges.extend(&one.judges);
+            all.gaps.extend_from_slice(&one.gaps);
+        }
+        all
+    }
+
+    fn check_params(&self, kind: Kind, params: &[Param]) -> Result<(), PrepareRefused> {
+        self.of(kind).map_or(Ok(()), |procedure| procedure.check_params(kind, params))
+    }
+
+    async fn is_needed(&self, action: &Action, deadline: Duration) -> Result<(), String> {
+        self.of(action.kind).map_err(|why| why.to_string())?.is_needed(action, deadline).await
+    }
+
+    fn is_built_in(&self, action: &Action) -> bool {
+        self.of(action.kind).is_ok_and(|procedure| procedure.is_built_in(action))
+    }
+
+    async fn restarts_member(&self, action: &Action) -> bool {
+        let Ok(procedure) = self.of(action.kind) else { return false };
+        procedure.restarts_member(action).await
+    }
+
+    fn roles(&self) -> Roles<'_> {
+        let system = &self.system;
+        let own = Roles {
+            cluster: system.cluster.as_deref(),
+            member: None,
+            detector: system.detector.as_deref(),
+            bans: system.bans.as_deref(),
+            reader: system.reader.as_deref(),
+            starts: system.starts.as_deref(),
+            chain: system.chain.as_deref(),
+            rehearsal: system.rehearsal.as_deref(),
+        };
+        self.all().fold(own, |roles, procedure| roles.or(procedure.roles()))
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        // A playbook may measure the system for a kind that another adapter executes.
+        match self.of(action.kind).ok().or_else(|| self.all().next()) {
+            Some(procedure) => procedure.probe(action, deadline).await,
+            None => Observation::default(),
+        }
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        self.of(action.kind)?.prepare(action, plan, deadline).await
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        self.of(action.kind)?.preflight(action, plan, deadline).await
+    }
+
+    async fn prepare_to_execute(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+        self.of(action.kind)?.prepare_to_execute(action, plan, deadline).await
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.of(prepared.action.kind) {
+            Ok(procedure) => procedure.execute(prepared, order).await,
+            Err(unknown) => Execution::refused(unknown),
+        }
+    }
+
+    async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.of(prepared.action.kind) {
+            Ok(procedure) => procedure.reapply(prepared, order).await,
+            Err(unknown) => Execution::refused(unknown),
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
+        match self.of(prepared.action.kind) {
+            Ok(procedure) => procedure.verify(prepared, deadline).await,
+            Err(unknown) => MeasuredEffect::unmeasured(unknown),
+        }
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if let Ok(procedure) = self.of(prepared.action.kind) {
+            procedure.clean_up(prepared).await;
+        }
+    }
+
+    fn goes_on(&self, kind: Kind) -> bool {
+        self.of(kind).is_ok_and(|procedure| procedure.goes_on(kind))
+    }
+
+    fn starts_alone(&self) -> bool {
+        self.all().any(Adapter::starts_alone)
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        self.of(kind).is_ok_and(|procedure| procedure.copies(kind))
+    }
+
+    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
+        self.of(action.kind).ok()?.bytes_to_copy(action).await
+    }
+
+    fn device_time(&self, action: &Action) -> Duration {
+        self.of(action.kind).map_or(Duration::ZERO, |procedure| procedure.device_time(action))
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.all().find_map(Adapter::progress)
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.of(prepared.action.kind) {
+            Ok(procedure) => procedure.rollback(prepared, order).await,
+            Err(unknown) => Execution::refused(unknown),
+        }
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        deadline: Duration,
+    ) -> MeasuredEffect {
+        match self.of(prepared.action.kind) {
+            Ok(procedure) => procedure.verify_rollback(prepared, proposal, deadline).await,
+            Err(unknown) => MeasuredEffect::unmeasured(unknown),
+        }
+    }
+}
