@@ -13,6 +13,7 @@ mod limits;
 mod mark;
 mod own;
 pub(super) mod profile;
+mod reading;
 mod rehearse;
 mod rejoin;
 mod server;

@@ -1,11 +1,10 @@
-//! The table `[join]`: the primitives of a rejoin, and the other members' start after a first or cold start.
+//! The table `[join]`: the primitives of a rejoin.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::{Reading, Role};
-use quorate_attest::start::StartKind;
 use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
@@ -14,7 +13,6 @@ use super::disk::LastReading;
 use super::examine::USUAL;
 use super::pending::Pending;
 use super::placeholder::Values;
-use crate::action::role::Starts;
 use crate::action::{Precondition, Preflight, Prepared, Witness};
 use crate::host::GateConfig;
 use crate::member::copies::Copies;
@@ -26,15 +24,15 @@ use crate::member::service::Service;
 use crate::remediations::declare::survivor::until_healthy;
 
 /// A member that takes writes, through which another one joins.
-struct Donor {
+pub(super) struct Donor {
     name: MemberId,
-    reading: Reading,
-    values: Values,
+    pub(super) reading: Reading,
+    pub(super) values: Values,
 }
 
 impl FileAdapter {
     /// Finds a member that serves: `preferred` unless there is a writer.
-    async fn donor(&self, preferred: Option<&MemberId>) -> Result<Donor, String> {
+    pub(super) async fn donor(&self, preferred: Option<&MemberId>) -> Result<Donor, String> {
         let (all, members) = (self.agent.cluster_readings().await?, self.members());
         let serving = all.current().filter(|(name, note)| {
             let Reading { participating, serving, position, .. } = note.reading;
@@ -55,7 +53,7 @@ impl FileAdapter {
         Ok(Donor { name: name.clone(), reading: reading.clone(), values })
     }
 
-    async fn start_unless_running(&self) -> Result<(), String> {
+    pub(super) async fn start_unless_running(&self) -> Result<(), String> {
         if self.service.is_starting_or_running().await {
             Ok(())
         } else {
@@ -64,7 +62,11 @@ impl FileAdapter {
     }
 
     /// Runs the steps that follow the member's start.
-    async fn enter(&self, values: &Values, order: Option<&ProposalId>) -> Result<(), String> {
+    pub(super) async fn enter(
+        &self,
+        values: &Values,
+        order: Option<&ProposalId>,
+    ) -> Result<(), String> {
         let (join, end) = (&self.here.file.join, Instant::now() + self.here.file.start_timeout);
         self.repeat(join.on_survivor.as_ref(), values, order, end).await?;
         if join.steps.after.is_some() {
@@ -74,7 +76,7 @@ impl FileAdapter {
     }
 
     /// Runs `before`, and leaves the arguments for the gate.
-    async fn prepare_join(
+    pub(super) async fn prepare_join(
         &self,
         values: &Values,
         order: Option<&ProposalId>,
@@ -83,53 +85,6 @@ impl FileAdapter {
         self.make_directory()?;
         self.run(steps.before.as_ref(), values, order).await?;
         Pending::Join(steps.arguments(values)).write(&self.here.state)
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Starts for FileAdapter {
-    fn needs(&self, start: StartKind) -> bool {
-        let file = &self.here.file;
-        start == StartKind::First && file.first.is_some()
-            || start == StartKind::Cold && file.alone.cold_start
-    }
-
-    fn begins_history(&self) -> bool {
-        self.here.file.alone.new_history
-    }
-
-    async fn tend_member(&self) {
-        tokio::join!(Box::pin(self.follow_rejoins()), Box::pin(self.follow_starts()));
-    }
-
-    async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
-        let donor = self.donor(Some(survivor)).await?;
-        self.lineage.adopt(donor.reading);
-        if self.now().await.is_ok_and(|now| now.participating == Some(true)) {
-            return Ok(());
-        }
-        let mut disk = self.disk.take(PATIENCE).await;
-        let is_stopped = !self.service.is_starting_or_running().await;
-        if start != StartKind::First {
-            if !is_stopped {
-                return Ok(());
-            }
-            self.run(self.here.file.alone.before_return.as_ref(), &self.values(), None).await?;
-            return self.service.start().await;
-        }
-        if is_stopped {
-            // No copy is taken here, so `before` must find no data to destroy.
-            let held = Box::pin(self.read_held(&mut disk, self.step)).await;
-            if held.as_ref().is_ok_and(|reading| reading.position == Some(0)) {
-                self.prepare_join(&donor.values, None).await?;
-            } else if !matches!(Pending::read(&self.here.state)?, Some(Pending::Join(_))) {
-                let why = held.map_or_else(String::from, |_| "it already holds data".to_owned());
-                return Err(format!("{why}; start it, or propose a rejoin"));
-            }
-        }
-        self.start_unless_running().await?;
-        Box::pin(self.enter(&donor.values, None)).await
     }
 }
 

@@ -41,6 +41,7 @@ mod settings;
 #[cfg(test)]
 mod shipped_tests;
 mod start;
+mod starts;
 mod tryout;
 mod values;
 
