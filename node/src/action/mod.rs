@@ -22,6 +22,7 @@ mod preflight;
 mod reader;
 pub mod role;
 mod snapshots;
+pub mod starts;
 pub mod step;
 pub mod system;
 pub mod witness;
