@@ -6,7 +6,6 @@
 
 mod checks;
 mod reading_state;
-mod system_file;
 
 use std::io;
 use std::path::Path;
@@ -14,7 +13,6 @@ use std::path::Path;
 use quorate_platform::file;
 
 pub(crate) use self::checks::standing_without_file;
-pub(crate) use self::system_file::unmarked;
 
 /// Rewrites the files in an agent's data directory that have an old format. Call it under the journal's
 /// lock, before anything reads them. Each file is replaced atomically, so it is safe to repeat.

@@ -20,20 +20,6 @@ impl Lineage {
         kept.role = Some(Role::Writer);
         kept
     }
-
-    /// Gives a member that has joined the forks of the members that participate.
-    pub(super) async fn follow_cluster(&self) {
-        let Ok(cluster) = self.agent.cluster_readings().await else { return };
-        self.follow(cluster.current().map(|(_, note)| &note.reading));
-    }
-
-    /// Adopts the data of the participant with the most forks: another may have missed a declaration.
-    fn follow<'a>(&self, readings: impl Iterator<Item = &'a Reading>) {
-        let participants = readings.filter(|it| it.participating == Some(true));
-        if let Some(data) = participants.max_by_key(|it| it.forks.len()) {
-            self.adopt(data.clone());
-        }
-    }
 }
 
 /// Relates `data`, which was copied after the decision `taken`, to the declarations since. Its revisions
@@ -64,27 +50,6 @@ mod tests {
         let mut reading = Reading::at(Some(position));
         reading.history = history.map(|id| id.parse().expect("a word"));
         reading
-    }
-
-    #[test]
-    fn a_joined_member_takes_the_forks_of_the_participant_that_knows_most() {
-        let forks: [Fork; 3] = ["a1-before-3 60", "a1-before-7 80", "a1-before-9 85"]
-            .map(|it| it.parse().expect("a fork"));
-        let member = |participating, known: usize| {
-            let mut reading = data(Some("a1"), 90);
-            (reading.participating, reading.forks) = (participating, forks[..known].to_vec());
-            reading
-        };
-        let (lineage, history) = (Lineage::default(), data(Some("a1"), 0).history);
-        let outsiders = [member(Some(false), 3), member(None, 3)];
-        let participants = [1, 2, 0].map(|known| member(Some(true), known));
-
-        lineage.follow(participants.iter().chain(&outsiders));
-        assert_eq!(lineage.forks_of(history.as_ref()), &forks[..2]);
-        assert!(lineage.forks_of(data(Some("b2"), 0).history.as_ref()).is_empty());
-
-        lineage.follow(outsiders.iter());
-        assert_eq!(lineage.forks_of(history.as_ref()), &forks[..2], "nobody participates");
     }
 
     #[test]

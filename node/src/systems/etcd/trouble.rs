@@ -203,8 +203,8 @@ impl EtcdAdapter {
     /// Explains a member that its cluster no longer lists. It exits at every start, often without
     /// having stored its own removal, so the others are asked.
     pub(super) async fn removal(&self) -> Option<Trouble> {
-        let (view, readings) = (self.lineage.agent.view(), self.lineage.agent.readings());
-        let dead = view.history().zip(readings).map(|(log, own)| log.tombstoned(&own.cluster));
+        let agent = &self.lineage.agent;
+        let dead = agent.readings().and_then(|own| agent.dead_members(&own.cluster));
         // A declaration removes members too, and has its own way back.
         if dead.iter().flatten().any(|member| member.as_str() == self.member)
             || mutant::is("removed-member-restarts")

@@ -25,8 +25,7 @@ impl FileAdapter {
     /// Returns whether most members participate in an earlier term than that of `position`.
     pub(super) async fn is_in_later_term(&self, position: u64) -> bool {
         // A member that was declared dead may well be ahead of the survivor.
-        let view = self.agent.view();
-        let dead = view.history().map(|log| log.tombstoned(&self.here.cluster));
+        let dead = self.agent.dead_members(&self.here.cluster);
         if term_of(position) == 0 || dead.is_none_or(|dead| dead.contains(&self.here.member)) {
             return false;
         }

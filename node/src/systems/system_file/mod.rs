@@ -1,6 +1,6 @@
 //! A system that a file describes by plain commands: `docs/reference/system-file.md`.
 //!
-//! * The file: `settings`, `parse`, `lint`, `deployed`, and for its commands `script`, `placeholder`,
+//! * The file: `settings`, `parse`, `lint`, `legacy`, and for its commands `script`, `placeholder`,
 //!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
 //! * The `adapter`: `reading`, `session`, `cause`, `members`, `has_data`, `directories` and `disk`;
@@ -24,6 +24,7 @@ mod installation;
 mod join;
 mod known_files;
 mod later_term;
+mod legacy;
 mod limit;
 mod lint;
 mod mark;

@@ -8,6 +8,7 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::directories::DirectoryCommands;
+use super::legacy;
 use super::placeholder::{
     Mistake, OF_JOIN, OF_MEMBER, OF_NAMES, OF_PROBE, OF_WRITE, Text, Values, nearest,
 };
@@ -20,7 +21,6 @@ use super::settings::{
 use super::values::FileValues;
 use super::{cause, event, limit, mark};
 use crate::host::launch::Launch;
-use crate::legacy;
 use crate::profile::HostPort;
 
 /// The keys of each table. The first row has those above the first table.

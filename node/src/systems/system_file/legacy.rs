@@ -8,7 +8,7 @@ const NOTICE: &str =
     "\n# The lines that begin with #+ are in force while this line stands. Older agents skip them.";
 
 /// Removes the marks. Every line keeps its number.
-pub(crate) fn unmarked(text: String) -> String {
+pub(super) fn unmarked(text: String) -> String {
     let Some((before, after)) = text.split_once(NOTICE) else { return text };
     let rest = if after.trim().is_empty() { String::new() } else { format!("\n{after}") };
     let lines = before.split_inclusive('\n').chain(rest.split_inclusive('\n'));
