@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::number::Incarnation;
-use quorate_proto::client::{
-    ADDED_MAX, BadAddress, Client, ClientOptions, Directory, Endpoint, Transport,
-};
+use quorate_proto::client::{ADDED_MAX, BadAddress, Client, Directory, Endpoint, Transport};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::environment::Connect;
 use super::parts::endpoints;
 use crate::config::Config;
 use crate::host::clock::Clock;
@@ -27,6 +26,7 @@ pub(super) struct Coordinators {
     /// The client that the rest of the agent shares.
     pub(super) client: Client,
     transport: Transport,
+    connect: Connect,
     /// The pinned charter's coordinators. The verified log may not have reached that charter yet.
     pinned: Directory,
     incarnation: Incarnation,
@@ -38,10 +38,12 @@ impl Coordinators {
         config: &Config,
         pinned: &Charter,
         transport: Transport,
+        connect: Connect,
     ) -> Result<Self, BadAddress> {
-        let client = Client::new(endpoints(config), &transport, ClientOptions::default())?;
+        let client = connect(endpoints(config).collect(), &transport)?;
         let incarnation = pinned.origin.incarnation;
-        let coordinators = Self { client, transport, pinned: Directory::of(pinned), incarnation };
+        let coordinators =
+            Self { client, transport, connect, pinned: Directory::of(pinned), incarnation };
         coordinators.add(&coordinators.pinned);
         Ok(coordinators)
     }
@@ -51,12 +53,13 @@ impl Coordinators {
         self,
         inbox: TrustInbox,
         mut view: watch::Receiver<View>,
+        clock: Clock,
         stop: CancellationToken,
     ) -> Result<(), String> {
         let mut tails = JoinSet::new();
         let mut running: BTreeMap<u64, DropGuard> = BTreeMap::new();
         let mut known = self.pinned.clone();
-        let (mut incarnation, clock) = (self.incarnation, Clock::system());
+        let mut incarnation = self.incarnation;
         // A removed coordinator's log never grows again, unless a backup is restored on its host.
         let mut removed: BTreeSet<u64> = BTreeSet::new();
         loop {
@@ -78,7 +81,8 @@ impl Coordinators {
             for endpoint in self.client.endpoints().filter(|one| is_followed(&one.id)) {
                 if let Entry::Vacant(entry) = running.entry(endpoint.id) {
                     let end = stop.child_token();
-                    let client = self.single(endpoint).map_err(|error| error.to_string())?;
+                    let client = (self.connect)(vec![endpoint.clone()], &self.transport);
+                    let client = client.map_err(|error| error.to_string())?;
                     tails.spawn(tail(endpoint.id, client, inbox.clone(), end.clone()));
                     entry.insert(end.drop_guard());
                 }
@@ -90,10 +94,6 @@ impl Coordinators {
                 Some(ended) = tails.join_next() => ended.map_err(|error| error.to_string())?,
             }
         }
-    }
-
-    fn single(&self, endpoint: &Endpoint) -> Result<Client, BadAddress> {
-        Client::new([endpoint.clone()], &self.transport, ClientOptions::default())
     }
 
     /// Adds the coordinators of `directory`. A configured address takes precedence.

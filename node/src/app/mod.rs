@@ -12,6 +12,7 @@ mod confirmations;
 mod consent;
 mod coordinators;
 mod cure;
+mod environment;
 mod fences;
 mod first_start;
 mod health;
@@ -51,6 +52,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::confirmations::open_checks;
 use self::coordinators::Coordinators;
 pub use self::cure::{Cure, find_cure};
+pub use self::environment::{Connect, Environment, Equip};
 use self::fences::{FenceProbe, Fenced};
 use self::first_start::FirstStart;
 pub use self::health::{ProcessState, Signs};
@@ -67,8 +69,8 @@ use crate::execute::process_nonce;
 use crate::execute::record::Records;
 use crate::gate::disk::follow_disk;
 use crate::gate::{Gatekeeper, GatekeeperContext, Holding};
-use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
+use crate::host::simulated;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::legacy;
 use crate::log::link::Link;
@@ -132,7 +134,7 @@ pub enum AgentError {
     #[error("the pinned log state failed verification: {0}")]
     Trust(#[from] Box<crate::log::trust::TrustRefused>),
     #[error("cannot generate a nonce: {0}")]
-    Random(getrandom::Error),
+    Random(#[from] getrandom::Error),
     #[error("cannot create the gate's socket in {path}: {source}")]
     Gate { path: PathBuf, source: std::io::Error },
     /// The system refuses a thread.
@@ -159,7 +161,7 @@ pub struct Agent;
 pub struct Running {
     stop: CancellationToken,
     tasks: JoinSet<Result<(), AgentError>>,
-    journal: thread::JoinHandle<()>,
+    journal: Option<thread::JoinHandle<()>>,
     view: watch::Receiver<View>,
     reloader: Reloader,
     pulse: Pulse,
@@ -174,22 +176,31 @@ impl Agent {
     /// # Panics
     /// It is called outside a tokio runtime.
     pub fn start(config: Config) -> Result<Running, AgentError> {
-        let clock = Clock::system();
+        Self::start_in(config, Environment::default())
+    }
+
+    /// Starts everything like [`Self::start`], in other surroundings than a real host's.
+    ///
+    /// # Errors
+    /// [`AgentError`]; nothing is left running.
+    pub fn start_in(config: Config, environment: Environment) -> Result<Running, AgentError> {
+        let Environment { clock, connect, nonce, equip, monitors } = environment;
         let charter = pinned_charter(&config.charter)?;
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
         let signer = Arc::new(identify(&config, &charter.statement, &tls)?);
         let journal = open_data_directory(&config)?;
-        let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
+        let nonce = nonce.map_or_else(|| process_nonce(&config.journal()), Ok)?;
         let trust = kept_trust(&journal, &charter, &config, &clock)?;
         let permits = Permits::default();
-        let adapters = consent::adapters(&config, &permits)?;
+        let adapters = equip(consent::adapters(&config, &permits)?, &permits);
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
         let measuring = config.signals().map_err(halted_start)?;
         tell_gaps(&adapters);
         adapters.recover_data();
-        let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
+        let coordinators =
+            Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?, connect)?;
         let link = Link::new(coordinators.client.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
         tls.follow_charter(&charter.statement);
@@ -201,7 +212,7 @@ impl Agent {
         let is_new = first_start::is_new_agent(&config, &journal);
         open_checks(&config, &newest, &adapters, is_new);
         let first = FirstStart::begin(&config, is_new, &adapters);
-        let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
+        let (journal, thread) = spawn_journal(journal)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
 
@@ -246,7 +257,10 @@ impl Agent {
         running.follow_parties(&config, &charter.statement, view.clone());
         let stop = running.stop.clone();
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
-        running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
+        running.spawn(
+            "tail",
+            coordinators.run(inbox, view.clone(), clock.clone(), running.stop.clone()),
+        );
         let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone(), first);
         let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
@@ -268,7 +282,10 @@ impl Agent {
             shared.monitor(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();
-        running.spawn("monitor", async move { monitor.run(readings, stop).await.map_err(text) });
+        if monitors {
+            running
+                .spawn("monitor", async move { monitor.run(readings, stop).await.map_err(text) });
+        }
         Ok(running)
     }
 }
@@ -283,6 +300,17 @@ fn open_data_directory(config: &Config) -> Result<Journal, AgentError> {
     legacy::migrate(&config.data_dir)
         .map_err(|source| AgentError::Migrate { path: config.data_dir.clone(), source })?;
     Ok(journal)
+}
+
+/// Gives the journal a thread. On a simulated machine it gets a task.
+fn spawn_journal(
+    journal: Journal,
+) -> Result<(JournalHandle, Option<thread::JoinHandle<()>>), AgentError> {
+    if simulated::machine().is_some() {
+        return Ok((JournalHandle::task(journal), None));
+    }
+    let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
+    Ok((journal, Some(thread)))
 }
 
 fn halted_start(why: impl ToString) -> AgentError {
@@ -320,7 +348,10 @@ impl Running {
         }
         drop((self.view, self.reloader, self.pulse));
         // The last handle is gone: the thread has written all it was asked to.
-        let _joined = quorate_platform::blocking::on_a_thread(move || self.journal.join()).await;
+        let _joined = quorate_platform::blocking::on_a_thread(move || {
+            self.journal.map(thread::JoinHandle::join)
+        })
+        .await;
         first
     }
 

@@ -6,7 +6,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::sync::mpsc;
-use std::thread;
+use std::time::Duration;
 
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Touch;
@@ -20,11 +20,11 @@ use super::judge::Who;
 use super::loss::HeldBack;
 use super::wire::{ANSWER_BYTES_MAX, Answer, CONVERSATION, Question, short_path};
 use crate::host::hold::Hold;
+use crate::host::simulated::{self, Line};
 
 /// A conversation with the agent.
-#[derive(Debug)]
 pub(super) struct Agent {
-    stream: BufReader<UnixStream>,
+    stream: BufReader<Box<dyn Line>>,
 }
 
 impl Agent {
@@ -36,15 +36,20 @@ impl Agent {
     }
 
     fn begin(data_dir: &Path, question: Question) -> io::Result<(Self, Answer)> {
-        let directory = fs::File::open(data_dir)?;
+        let data_dir = data_dir.to_owned();
         within_time(move || {
-            let stream = UnixStream::connect(short_path(&directory))?;
-            stream.set_read_timeout(Some(CONVERSATION))?;
-            stream.set_write_timeout(Some(CONVERSATION))?;
-            let mut agent = Self { stream: BufReader::new(stream) };
+            let mut agent = Self::connect(&data_dir, CONVERSATION)?;
             let answer = agent.say(&question)?;
             Ok((agent, answer))
         })
+    }
+
+    fn connect(data_dir: &Path, limit: Duration) -> io::Result<Self> {
+        let line = match simulated::machine() {
+            Some(machine) => machine.connect(data_dir)?,
+            None => Box::new(socket(data_dir, limit)?),
+        };
+        Ok(Self { stream: BufReader::new(line) })
     }
 
     /// Takes the permission: durable in the agent's journal when it says so.
@@ -69,14 +74,19 @@ impl Agent {
     }
 }
 
+/// Connects to the agent's socket. Each read or write may take `limit`.
+fn socket(data_dir: &Path, limit: Duration) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(short_path(&fs::File::open(data_dir)?))?;
+    stream.set_read_timeout(Some(limit))?;
+    stream.set_write_timeout(Some(limit))?;
+    Ok(stream)
+}
+
 /// Asks the agent to read the disk, also with the reader that may write if it `opens`. This call blocks
 /// for as long as the reading takes. An earlier release's report is an error, like no answer.
 pub(super) fn ask_disk(data_dir: &Path, opens: bool) -> io::Result<DiskReport> {
-    let directory = fs::File::open(data_dir)?;
-    let stream = UnixStream::connect(short_path(&directory))?;
-    stream.set_read_timeout(Some(READ_STOPPED_MAX * 2))?;
     let question = if opens { Question::OpenDisk } else { Question::Disk };
-    let answer = Agent { stream: BufReader::new(stream) }.say(&question)?;
+    let answer = Agent::connect(data_dir, READ_STOPPED_MAX * 2)?.say(&question)?;
     let Answer::Disk { report } = answer else { return Err(io::ErrorKind::InvalidData.into()) };
     Ok(report)
 }
@@ -90,8 +100,9 @@ pub(super) fn ask_loss(data_dir: &Path, touch: Touch) -> Result<Option<HeldBack>
 
 /// Returns the process id of the running agent of `data_dir`.
 pub fn agent_process(data_dir: &Path) -> io::Result<i32> {
-    let (agent, _) = Agent::begin(data_dir, Question::Standing)?;
-    let peer = rustix::net::sockopt::socket_peercred(agent.stream.get_ref())?;
+    // An agent that hangs still accepts connections.
+    Agent::begin(data_dir, Question::Standing)?;
+    let peer = rustix::net::sockopt::socket_peercred(socket(data_dir, CONVERSATION)?)?;
     Ok(peer.pid.as_raw_nonzero().get())
 }
 
@@ -153,7 +164,7 @@ pub(super) fn within_time<T: Send + 'static>(
     talk: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (tell, told) = mpsc::channel();
-    let _detached = thread::Builder::new().name("gate".into()).spawn(move || {
+    simulated::detach("gate", move || {
         // The receiver is gone after the timeout.
         let _late = tell.send(talk());
     })?;

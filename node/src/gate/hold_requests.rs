@@ -71,7 +71,7 @@ impl HoldRequests<'_> {
             return failed(error.to_string());
         }
         let mut bytes = [0; 16];
-        if let Err(failure) = getrandom::fill(&mut bytes) {
+        if let Err(failure) = crate::host::simulated::random(&mut bytes) {
             return failed(format!("cannot generate a nonce: {failure}"));
         }
         let (cluster, member) = (self.who.cluster.clone(), self.who.member.clone());

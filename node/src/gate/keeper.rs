@@ -5,20 +5,21 @@
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use borsh::BorshDeserialize as _;
+use futures::{StreamExt as _, stream};
 use quorate_attest::history::History;
 use quorate_attest::id::CharterId;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{FencingToken, TreeSize};
 use quorate_proto::boot_wait::Wait;
+use quorate_proto::client::Io;
 use quorate_proto::pb::v1::HostReport;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::unix::OwnedWriteHalf;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -38,6 +39,7 @@ use crate::host::arming::NOT_ARMED;
 use crate::host::clock::Clock;
 use crate::host::durable::ignore_missing;
 use crate::host::identity::HostIdentity;
+use crate::host::simulated::{self, Callers};
 use crate::journal::{JournalError, JournalHalt, JournalHandle};
 use crate::log::trust::View;
 
@@ -60,11 +62,10 @@ pub struct GatekeeperContext {
 }
 
 /// Serves the gates of one member.
-#[derive(Debug)]
 pub struct Gatekeeper {
     place: Place,
     data_dir: PathBuf,
-    listener: UnixListener,
+    callers: Callers,
     dead_since: Option<LogTime>,
     /// The boot in which this agent or its predecessor last heard from enough coordinators.
     heard: Option<Boot>,
@@ -93,11 +94,7 @@ impl Gatekeeper {
         data_dir: PathBuf,
         view: watch::Receiver<View>,
     ) -> io::Result<Self> {
-        let path = socket_path(&data_dir);
-        ignore_missing(std::fs::remove_file(&path))?;
-        let directory = std::fs::File::open(&data_dir)?;
-        let listener = UnixListener::bind(short_path(&directory))?;
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+        let callers = listen(&data_dir)?;
         let before =
             GateState::read(&GateState::path(&data_dir), &context.who.cluster, &context.who.member);
         let before = before.ok();
@@ -109,7 +106,7 @@ impl Gatekeeper {
         let adapters = Adapters::none();
         let place = Place { context, view, holding: None, obstacle: None, hosts: None, adapters };
         let (written, identity) = (None, None);
-        Ok(Self { place, data_dir, listener, dead_since, heard, heard_under, written, identity })
+        Ok(Self { place, data_dir, callers, dead_since, heard, heard_under, written, identity })
     }
 
     /// Enables holds, for an agent that can stop its member and confirm the stop.
@@ -161,10 +158,10 @@ impl Gatekeeper {
                 Some(reply) = flushes.recv() => {
                     let _gone = reply.send(self.keep_state().await);
                 }
-                accepted = self.listener.accept() => match accepted {
+                Some(accepted) = self.callers.next() => match accepted {
                     // One more than there is place for is hung up on: its gate goes by the state.
                     Ok(_) if talks.len() >= GATES_MAX => {}
-                    Ok((stream, _)) => {
+                    Ok(stream) => {
                         talks.spawn(converse(stream, self.place.clone(), flush.clone()));
                     }
                     Err(failure) => {
@@ -224,7 +221,7 @@ impl Gatekeeper {
         let _standing = identity.as_ref().map(|identity| identity.standing(Some(history)));
         // The state is written even if the record is not: it shows a replacement too.
         let write = move || identity.map_or(Ok(()), |it| it.record()).and(state.write(&path));
-        let wrote = quorate_platform::blocking::on_a_thread(write).await;
+        let wrote = quorate_platform::blocking::run(write).await;
         match wrote.unwrap_or_else(|failure| Err(io::Error::other(failure))) {
             Ok(()) => {
                 self.written = Some(now);
@@ -236,6 +233,26 @@ impl Gatekeeper {
             }
         }
     }
+}
+
+/// Recreates the socket, and returns the connections of root and of the agent's own user.
+fn listen(data_dir: &Path) -> io::Result<Callers> {
+    if let Some(machine) = simulated::machine() {
+        return Ok(machine.listen(data_dir));
+    }
+    let path = socket_path(data_dir);
+    ignore_missing(std::fs::remove_file(&path))?;
+    let listener = UnixListener::bind(short_path(&std::fs::File::open(data_dir)?))?;
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
+    let accepted = stream::poll_fn(move |context| listener.poll_accept(context).map(Some));
+    Ok(Box::pin(accepted.filter_map(async |accepted| {
+        let admit = |(stream, _): (tokio::net::UnixStream, _)| {
+            let peer = stream.peer_cred().ok()?.uid();
+            let is_trusted = peer == 0 || peer == rustix::process::geteuid().as_raw();
+            is_trusted.then(|| Box::new(stream) as Box<dyn Io>)
+        };
+        accepted.map(admit).transpose()
+    })))
 }
 
 /// The context of one connection.
@@ -282,7 +299,7 @@ impl Place {
 
 /// One gate, from its question to its end, within the time of a conversation.
 async fn converse(
-    stream: UnixStream,
+    stream: Box<dyn Io>,
     place: Place,
     flush: mpsc::Sender<Flush>,
 ) -> Result<(), JournalHalt> {
@@ -326,7 +343,7 @@ enum Disconnect {
     Halt(#[from] JournalHalt),
 }
 
-async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
+async fn send(write: &mut dyn Io, answer: &Answer) -> io::Result<()> {
     let mut line = serde_json::to_vec(answer).map_err(io::Error::other)?;
     line.push(b'\n');
     write.write_all(&line).await
@@ -334,21 +351,16 @@ async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
 
 /// Answers the questions. One whose answer may outlast a conversation is returned with its connection.
 async fn talk(
-    stream: UnixStream,
+    stream: Box<dyn Io>,
     place: &Place,
     flush: &mpsc::Sender<Flush>,
-) -> Result<Option<(Question, OwnedWriteHalf)>, Disconnect> {
+) -> Result<Option<(Question, Box<dyn Io>)>, Disconnect> {
     let context = &place.context;
-    let peer = stream.peer_cred()?.uid();
-    if peer != 0 && peer != rustix::process::geteuid().as_raw() {
-        return Err(io::Error::from(io::ErrorKind::PermissionDenied).into());
-    }
-    let (read, mut write) = stream.into_split();
-    let mut read = BufReader::new(read);
+    let mut stream = BufReader::new(stream);
     // A gate may send one question, and then take the offered permission.
     for _ in 0..2 {
         let mut line = Vec::new();
-        (&mut read).take(QUESTION_BYTES_MAX).read_until(b'\n', &mut line).await?;
+        (&mut stream).take(QUESTION_BYTES_MAX).read_until(b'\n', &mut line).await?;
         if line.is_empty() {
             return Ok(None);
         }
@@ -362,7 +374,7 @@ async fn talk(
                 | Question::ReadStopped
                 | Question::Limits),
             ) => {
-                return Ok(Some((slow, write)));
+                return Ok(Some((slow, stream.into_inner())));
             }
             Ok(Question::Participates) => participation(&place.adapters, &context.who.member),
             Ok(Question::Loss { touch }) => {
@@ -382,7 +394,7 @@ async fn talk(
             Ok(Question::Take { token }) => take(context, &token).await?,
             Err(failure) => Answer::Failed { why: failure.to_string() },
         };
-        send(&mut write, &answer).await?;
+        send(&mut stream, &answer).await?;
     }
     Ok(None)
 }

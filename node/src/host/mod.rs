@@ -26,6 +26,7 @@ pub(crate) mod program;
 pub(crate) mod reserve;
 pub(crate) mod returning;
 pub(crate) mod shut_out;
+pub mod simulated;
 pub(crate) mod stopped;
 pub(crate) mod supervisor;
 pub(crate) mod volume;

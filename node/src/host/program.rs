@@ -11,9 +11,10 @@ mod session;
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::io;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FusedFuture as _, FutureExt as _, try_join};
@@ -29,7 +30,7 @@ pub use self::output::cause_lines;
 pub(crate) use self::output::{Output, QUOTED_CHARS_MAX};
 pub(crate) use self::session::Session;
 use super::orphan::{ORDER, kill_orphans};
-use super::patience;
+use super::{patience, simulated};
 
 /// The default limit of standard output.
 const STDOUT_BYTES_MAX: usize = 1 << 20;
@@ -193,6 +194,10 @@ impl Program {
         deadline: Duration,
     ) -> BoxFuture<'a, Result<Output, CallFailed>> {
         Box::pin(async move {
+            if let Some(run) = simulated::machine().map(|it| it.run(&self.command)) {
+                let (code, printed) = run.await;
+                return Ok(Output::new(self, ExitStatus::from_raw(code << 8), printed.into(), &[]));
+            }
             let mut child = self.spawn(order)?;
             let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
             let mut group = (!self.shares_group).then(|| Group::of(&child));

@@ -15,6 +15,7 @@ use super::wait::Wait;
 use crate::action::Halted;
 use crate::host::launch::Container;
 use crate::host::locks::locked_file;
+use crate::host::simulated;
 use crate::host::supervisor::stray;
 use crate::probe::{Presence, Probe};
 
@@ -101,6 +102,9 @@ impl Remains {
         let (probe, grace) = (self.probe.as_ref()?, self.manager.as_ref()?.grace());
         if probe.presence(LOOK).await != Presence::Somebody {
             return None;
+        }
+        if let Some(machine) = simulated::machine() {
+            return machine.end_listener(probe.authorities().next()?).then_some(Halted::Stopped);
         }
         let directories = match &self.directory {
             Some(directory) => vec![directory.clone()],

@@ -40,7 +40,8 @@ pub(super) struct Work {
 impl Work {
     /// Takes a sample. A stalled disk blocks at most one thread.
     pub(super) async fn sample(&mut self, subject: Subject) {
-        if self.pending.is_empty() {
+        // A simulated member has no process to sample.
+        if self.pending.is_empty() && crate::host::simulated::machine().is_none() {
             let last = self.last.take();
             self.pending.spawn_blocking(move || {
                 let Subject { main, directory, agent_dir, silence, ports } = subject;

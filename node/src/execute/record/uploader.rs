@@ -67,7 +67,7 @@ impl Uploader {
     /// Offers each pending record once to each coordinator that lacks it.
     pub async fn send_pending(&mut self) -> Result<Round, JournalClosed> {
         let folder = Arc::clone(&self.records.folder);
-        let listed = quorate_platform::blocking::on_a_thread(move || pending(&folder)).await;
+        let listed = quorate_platform::blocking::run(move || pending(&folder)).await;
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
             Ok(paths) => paths,
             Err(why) => {
@@ -89,7 +89,7 @@ impl Uploader {
 
     async fn read(&mut self, path: PathBuf) -> Option<PendingRecord> {
         let from = path.clone();
-        let bytes = quorate_platform::blocking::on_a_thread(move || {
+        let bytes = quorate_platform::blocking::run(move || {
             file::read_optional(&from, RECORD_BYTES_MAX as u64)
         })
         .await;
@@ -157,7 +157,7 @@ impl Uploader {
         if all && !self.refused.contains(&digest) {
             let sent = sent(path);
             let marked =
-                quorate_platform::blocking::on_a_thread(move || durable::replace(&sent, b"")).await;
+                quorate_platform::blocking::run(move || durable::replace(&sent, b"")).await;
             match marked.map_err(io::Error::other).and_then(|marked| marked) {
                 Ok(()) => self.answered.retain(|(of, _)| *of != digest),
                 // It is handed in once more after a restart, which changes nothing.

@@ -1,7 +1,6 @@
 //! A gate's readings of the disk. Each runs on its own thread for as long as it takes, so that the
 //! gate can say why it waits, and judges the log only after the reading.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_attest::reading::data::Start;
@@ -13,6 +12,7 @@ use super::read::Depth;
 use super::report::{DiskReport, Sight};
 use crate::config::Config;
 use crate::gate::ask::ask_disk;
+use crate::host::simulated;
 
 /// The time for which one decision waits for a reading.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -64,7 +64,7 @@ impl Reader {
             return;
         }
         let (state, owned) = (self.0.clone(), config.clone());
-        let spawned = thread::Builder::new().name("disk".into()).spawn(move || {
+        let spawned = simulated::detach("disk", move || {
             let report = read(&owned, depth, has_agent);
             state.send_modify(|state| state.finish(report));
         });
