@@ -125,18 +125,10 @@ const COMMON: &[Parameter] = &[
     Parameter::required(Kind::DeclareDead, "identity", "the disk identity of each listed member"),
     Parameter::optional(Kind::DeclareDead, "method", "how the survivor starts"),
     Parameter::optional(Kind::DeclareDead, "height", "the newest height each member witnessed"),
-    // A `reseat` contains a re-admission.
-    Parameter::required(Kind::DeclareDead, "member", MEMBER).only_with("method", "reseat"),
-    Parameter::required(Kind::DeclareDead, "host", HOST).only_with("method", "reseat"),
-    Parameter::required(Kind::DeclareDead, "directory", DIRECTORY).only_with("method", "reseat"),
-    Parameter::required(Kind::Readmit, "member", MEMBER),
-    Parameter::required(Kind::Readmit, "host", HOST),
-    Parameter::required(Kind::Readmit, "directory", DIRECTORY),
+    Parameter::required(Kind::Readmit, "member", "the id of the returning member"),
+    Parameter::required(Kind::Readmit, "host", "the host that it returns on"),
+    Parameter::required(Kind::Readmit, "directory", "the empty directory that it returns on"),
 ];
-
-const MEMBER: &str = "the id of the returning member";
-const HOST: &str = "the host that it returns on";
-const DIRECTORY: &str = "the empty directory that it returns on";
 
 impl Parameters {
     /// No declared parameters: all are passed on.

@@ -230,7 +230,6 @@ impl Rehearsal<'_> {
                 format!("identity {member} -"),
             ]);
         }
-        let seat = format!("member {}", others.first().copied().unwrap_or(own));
         let declaration = systems::declaration(self.system.as_str());
         let preferred = declaration.and_then(|it| it.preferred_method.as_deref());
         let methods = preferred.map(Some).into_iter().chain([declaration.map(|it| &*it.method)]);
@@ -238,10 +237,6 @@ impl Rehearsal<'_> {
         for method in methods {
             let mut params = common.clone();
             params.extend(method.map(|method| format!("method {method}")));
-            if method == Some("reseat") {
-                params
-                    .extend([&*seat, "host rehearsal", "directory /rehearsal"].map(str::to_owned));
-            }
             let target = format!("cluster:{cluster}");
             let (measured, loss) =
                 self.preflight_with_loss((Kind::DeclareDead, &target, &params)).await;

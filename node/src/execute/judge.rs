@@ -25,6 +25,8 @@ const LAST_RETRIES: u32 = 2;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 const UPGRADE_PENDING: &str = "the charter's rules are too old to act by; run `quorate upgrade`, and propose the action again";
+const NO_RESEAT: &str =
+    "this release has no method `reseat`; leave the survivor running, and follow `quorate status`";
 
 /// Whether an order goes on with what the journal shows as started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -111,10 +113,7 @@ impl Executor {
                 }
             });
         match window {
-            Ok(()) => match self.by_survivor(history, order) {
-                Some(may) => may,
-                None => self.by_plan(history.charter(), order),
-            },
+            Ok(()) => self.by_plan(history.charter(), order),
             Err(early @ OutsideWindow::NotYet { .. }) => {
                 StartCheck::NotNow(Settled::Waits(match &order.wait {
                     GateWait::Kept(why) => format!("{early}; the wait is not skipped: {why}"),
@@ -157,38 +156,6 @@ impl Executor {
         prepared
     }
 
-    /// Makes the seat of a `reseat` wait until the log has the outcome of the survivor's agent, which says that its
-    /// member was copied and is complete.
-    ///
-    /// A rollback does not wait: a harmful seat must not keep running because the survivor's rollback failed.
-    fn by_survivor(&self, history: &History, order: &VerifiedDecision) -> Option<StartCheck> {
-        if order.orders == Orders::Rollback {
-            return None;
-        }
-        let (charter, proposal) = (history.charter(), &order.decision().proposal);
-        let declaration = Declaration::of(charter, proposal).ok().flatten()?;
-        let beside = |name: &KeyName| charter.agent(name).map(|agent| &agent.member);
-        let is_seat = declaration.readmits.as_ref().map(|seat| &seat.member) == beside(&self.name);
-        if !is_seat || beside(&self.name).is_none() {
-            return None;
-        }
-        let slot = history.cluster(&proposal.cluster).and_then(|cluster| cluster.slot())?;
-        let mut first =
-            slot.executors.iter().filter(|name| beside(name) == Some(&declaration.survivor));
-        if first.clone().any(|name| slot.awaited.contains(name)) {
-            let why = format!("{} is not answered for yet", declaration.survivor);
-            return Some(StartCheck::NotNow(Settled::Waits(why)));
-        }
-        let whole = first.any(|name| slot.effective.contains(name));
-        (!whole).then(|| {
-            let why = format!(
-                "{} was not verified as complete, so no member joins it",
-                declaration.survivor
-            );
-            StartCheck::Never(why)
-        })
-    }
-
     /// 7, second half: the plan computed here is the one that was voted on, and an adapter does it.
     fn by_plan(&self, charter: &Charter, order: &VerifiedDecision) -> StartCheck {
         let never = StartCheck::Never;
@@ -196,6 +163,10 @@ impl Executor {
         let Some(line) = charter.cluster(&proposal.cluster) else {
             return never("the charter no longer has this cluster".into());
         };
+        let declaration = Declaration::of(charter, proposal).ok().flatten();
+        if order.orders != Orders::Rollback && declaration.is_some_and(|it| it.readmits.is_some()) {
+            return never(NO_RESEAT.into());
+        }
         // Only an operator's signature justifies stopping a member that works (*authority*).
         let votes = &order.decision().votes.lines;
         let has_voted = |name: &KeyName| votes.iter().any(|vote| vote.name == name.as_str());

@@ -175,16 +175,10 @@ pub struct Declaration {
     pub(crate) preferred_method: Option<Cow<'static, str>>,
     /// Whether a lost member's agent brings it back with `proposal create rejoin` alone.
     pub rejoins: bool,
+    /// Whether the survivor must run when it is declared, because its disk cannot be read.
+    pub needs_running_survivor: bool,
     /// The parameter for the least distance by which the survivor's position is raised.
     pub bump: Option<Bump>,
-}
-
-impl Declaration {
-    /// Returns whether the survivor keeps running, and regains its quorum with a new seat. Otherwise
-    /// it restarts as a single-node cluster.
-    pub fn reseats(&self) -> bool {
-        self.method == "reseat"
-    }
 }
 
 /// A parameter of a declaration that adds to the survivor's position.

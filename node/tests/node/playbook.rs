@@ -342,8 +342,13 @@ fn a_step_that_cannot_be_prepared_is_refused_with_its_location() {
         ("step.1.needs", "\"ttl-ms\"")
     );
     let lost = shipped("s14-quorum-lost.toml");
-    let refused = replaced(&lost, "\"member\", \"host\", \"directory\"]", "\"member\", \"host\"]");
-    assert!(matches!(refused.why, Why::ParameterMissing { name: "directory", .. }), "{refused}");
+    let refused = replaced(&lost, ", \"identity\"]", "]");
+    assert!(matches!(refused.why, Why::ParameterMissing { name: "identity", .. }), "{refused}");
+    // Charters pin the text of the last release, and its agents load their own copies.
+    let seat = "\"identity\", \"node-id\", \"member\", \"host\", \"directory\"]";
+    let released = lost.replace("sole-voter", "reseat").replace("\"identity\"]", seat);
+    let released = Playbook::parse(&released).expect("a playbook");
+    released.check_parameters(&|kind| carrier_of("inferadb-ledger", kind)).expect("it loads");
 }
 
 #[test]

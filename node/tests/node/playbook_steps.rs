@@ -32,12 +32,6 @@ const ONE_SURVIVES: &[&str] = &[
     "identity n2 -",
     "identity n3 -",
     "identity n4 -",
-    "node-id n2 102",
-    "node-id n3 103",
-    "node-id n4 104",
-    "member n2",
-    "host h2",
-    "directory /var/lib/ledger",
 ];
 const BACKUP: &[&str] = &["backup b7", "backup-digest sha256:00", "height 7"];
 const NODE: &[&str] = &["address 10.0.0.9:50051", "node-id 109"];
@@ -47,7 +41,7 @@ const PUBKEY: &str = "pubkey:79be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f
 
 #[rustfmt::skip]
 const OPENED: &[StepCase] = &[
-    ("e1", "declare", "cluster:demo", ONE_SURVIVES.split_at(7).0),
+    ("e1", "declare", "cluster:demo", ONE_SURVIVES),
     ("s1", "isolate", "member:n1", &[]),
     ("s1", "advance", "member:n1", &["epoch 8"]),
     ("s1", "redistribute", "member:n1", &[]),
@@ -163,14 +157,7 @@ fn decided(
     if kind == Kind::Readmit {
         tombstoned(&mut world);
     }
-    let has_seat = kind == Kind::DeclareDead && params.contains(&"member n2");
-    let executors = if has_seat {
-        &["n1", "n2"][..]
-    } else if kind == Kind::Readmit {
-        &["n2"]
-    } else {
-        &["n1"]
-    };
+    let executors = if kind == Kind::Readmit { &["n2"] } else { &["n1"] };
     let proposal = world.proposal(kind, target, executors, params);
     check(&proposal.param);
     assert!(!proposal.lacks_ttl(), "{kind}");

@@ -66,7 +66,8 @@ pub struct Declaration {
     pub dead: BTreeMap<MemberId, Ended>,
     /// Members known to be alive but not chosen.
     pub fenced: BTreeMap<MemberId, Ended>,
-    /// The dead member that a `reseat` readmits on an empty directory.
+    /// The dead member that a `reseat` readmits on an empty directory. No agent starts that method any
+    /// more, but stored logs contain it.
     pub readmits: Option<Readmission>,
 }
 

@@ -36,10 +36,7 @@ impl Placement {
         };
         match (kind.row().executors, member) {
             (Executors::Survivor, _) if param("survivor").is_some() => {
-                // A `reseat` has a second executor, beside the seat that it readmits.
-                let seat = param("member").filter(|_| param("method") == Some("reseat"));
-                let members = [param("survivor"), seat].into_iter().flatten();
-                Self::Beside(members.filter_map(|member| member.parse().ok()).collect())
+                Self::Beside(Vec::from_iter(param("survivor").and_then(|it| it.parse().ok())))
             }
             (Executors::AllOthers, except) => Self::Each { except },
             (Executors::OneOther, except) => Self::One { except },

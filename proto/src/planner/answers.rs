@@ -18,8 +18,8 @@ use crate::pb::v1::{AgentState, ClusterStatus, ClusterVerdict, Decision, Fact, P
 pub struct System {
     /// Whether it recovers by a declaration, after which agents rejoin the other members.
     pub rejoins: bool,
-    /// Whether the survivor must keep running, because a member may lose its data at a restart.
-    pub reseats: bool,
+    /// Whether the survivor must run when it is declared, because no disk can be read.
+    pub needs_running_survivor: bool,
     /// Whether a rejoin moves the member's old data aside by itself.
     pub keeps_old_data: bool,
     /// Whether a stopped member's disk is read only on request, because the reader may write.

@@ -100,8 +100,8 @@ impl Member {
         let in_slot = answers.status.action.as_ref().and_then(|action| action.decision.as_ref());
         let (note, fresh) = (answers.readings.of(&id), answers.readings.renewed(&id));
         let data = note.map(|note| &note.reading).filter(|reading| reading.position.is_some());
-        // The survivor of a reseat is never read from its disk.
-        let needs_disk = status.health() != MemberState::Up && !answers.system.reseats;
+        let needs_disk =
+            status.health() != MemberState::Up && !answers.system.needs_running_survivor;
         let unread = fresh.filter(|note| needs_disk && note.source == Source::Memory);
         let mark = answers.readings.mark(&id);
         Self {

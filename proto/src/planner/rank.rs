@@ -13,8 +13,6 @@ use super::state::ClusterState;
 /// A member's fitness as the survivor. The greatest is best, and an earlier field outweighs all later ones.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
-    /// The survivor of a reseat must be running. Any other is read from its disk.
-    can_reseat: bool,
     /// Any copy of the cluster's data is better than another history, however many members share that.
     is_related: bool,
     /// A member that has failed to start alone is likely to fail again.
@@ -65,7 +63,6 @@ impl ClusterState {
             !other.is_unrelated() && other.data.ahead_of(&member.data) != Loss::NONE
         });
         Rank {
-            can_reseat: self.answers.system.reseats && member.is_up(),
             is_related: !member.is_unrelated(),
             has_not_failed: log.is_none() || !self.has_failed(member),
             is_not_left_behind: !is_left_behind,

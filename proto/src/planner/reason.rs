@@ -77,7 +77,6 @@ pub enum Reason {
     NoSurvivor,
     MakesWayFor(MemberId),
     GoesOnAlone,
-    Reseats,
     Unread { members: Vec<MemberId>, must_keep_running: bool },
 
     // A survivor that is lost, or has failed.

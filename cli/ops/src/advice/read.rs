@@ -121,7 +121,7 @@ pub fn system(adapter: &str) -> System {
     let (profile, declaration) = (systems::profile(adapter), systems::declaration(adapter));
     System {
         rejoins: declaration.is_some(),
-        reseats: declaration.is_some_and(|it| it.reseats()),
+        needs_running_survivor: declaration.is_some_and(|it| it.needs_running_survivor),
         keeps_old_data: adapter == systems::system_file::NAME,
         reads_on_request: adapter == systems::system_file::NAME,
         relists: adapter == systems::system_file::NAME,

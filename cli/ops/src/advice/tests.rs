@@ -22,7 +22,7 @@ use self::scene::Scene;
 
 // One adapter for each way of recovery.
 const DECLARES: &str = "etcd";
-const RESEATS: &str = "inferadb-ledger";
+const READS_NO_DISK: &str = "inferadb-ledger";
 const FAILS_OVER: &str = "postgres";
 const CHAIN: &str = "neo";
 
@@ -81,7 +81,7 @@ fn the_commands_conclude_what_the_golden_scripts_say() {
 #[test]
 fn a_step_follows_the_cures_and_stops_members_only_where_that_can_help() {
     for (system, cause, held) in
-        [(DECLARES, "busy", 3), (DECLARES, "login-refused", 0), (RESEATS, "busy", 0)]
+        [(DECLARES, "busy", 3), (DECLARES, "login-refused", 0), (READS_NO_DISK, "busy", 0)]
     {
         let text = format!(
             "up no-answer 9, up no-answer 9, up no-answer 9; all is=alive cause={cause}; \
@@ -96,8 +96,8 @@ fn a_step_follows_the_cures_and_stops_members_only_where_that_can_help() {
 #[test]
 fn a_step_that_its_agent_predicts_to_fail_gives_way_to_the_cure() {
     for (system, third) in [
-        (RESEATS, "down pending 7 is=cannot-start cause=cannot-rejoin"),
-        (RESEATS, "dead pending 7 is=cannot-start cause=cannot-rejoin"),
+        (READS_NO_DISK, "down pending 7 is=cannot-start cause=cannot-rejoin"),
+        (READS_NO_DISK, "dead pending 7 is=cannot-start cause=cannot-rejoin"),
         (FAILS_OVER, "down disk follower 7 is=cannot-start cause=would-lose-data"),
     ] {
         let text = format!("up serves writer 9, up serves follower 9, {third}; system {system}");

@@ -16,7 +16,7 @@ use super::console::Console;
 use crate::failure::Failure;
 use crate::proposal::Draft;
 use crate::proposal::declare::DeclareOptions;
-use crate::proposal::place::{SEAT_KEYS, add_seat, reported, typed};
+use crate::proposal::place::{reported, typed};
 use crate::session::Session;
 use crate::signing::sentence;
 
@@ -143,19 +143,6 @@ impl Intent {
                 }
             }
         }
-        Ok(())
-    }
-
-    /// Adds the seat's parameters that were not typed.
-    pub(super) async fn complete_seat(&mut self, console: &dyn Console) -> Result<(), Failure> {
-        let is_reseat = typed(&self.params, "method").is_none_or(|method| method == "reseat");
-        let is_typed = SEAT_KEYS.iter().all(|key| typed(&self.params, key).is_some());
-        if self.kind != Kind::DeclareDead || self.declare.dead.is_empty() || !is_reseat || is_typed
-        {
-            return Ok(());
-        }
-        let session = console.session()?;
-        add_seat(&session, self.cluster.as_ref(), &self.declare.dead, &mut self.params).await?;
         Ok(())
     }
 

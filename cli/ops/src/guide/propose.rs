@@ -86,7 +86,6 @@ pub(super) fn propose_after<'a>(
 ) -> Pending<'a, Exit> {
     Box::pin(async move {
         intent.complete_rejoin(console).await?;
-        intent.complete_seat(console).await?;
         Box::pin(open(review, intent, submit, console)).await
     })
 }

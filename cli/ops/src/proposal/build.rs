@@ -278,13 +278,6 @@ mod tests {
         );
         let refused = declare(&[], &members[2..], &[]).unwrap_err();
         assert!(refused.message.contains("roster"), "{}", refused.message);
-        // The readmitted member's agent also executes a reseat.
-        let seat = ["method reseat".into(), format!("member {}", members[1])];
-        let seat = [&seat[..], &["host h".into(), "directory /d".into()]].concat();
-        let proposal = declare(&[], &members[1..], &seat).unwrap();
-        let beside = |name: &KeyName| charter.agent(name).unwrap().member.to_string();
-        let executors: Vec<_> = proposal.executor.iter().map(beside).collect();
-        assert_eq!(executors, members[..2]);
     }
 
     #[test]

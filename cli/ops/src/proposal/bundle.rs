@@ -196,19 +196,17 @@ impl Review {
     }
 }
 
-/// Returns whether a bundle can recover `cluster`. Other systems need parameters for a new host.
+/// Returns whether a bundle can recover `cluster`.
 pub(crate) fn is_supported(charter: &Charter, cluster: &ClusterId) -> bool {
-    charter.cluster(cluster).is_some_and(|line| restarts_survivor(line.adapter.as_str()))
+    charter
+        .cluster(cluster)
+        .is_some_and(|line| systems::declaration(line.adapter.as_str()).is_some())
         && charter.fails_closed(cluster)
 }
 
 /// Names the systems that a bundle can recover.
 pub(crate) fn supported_systems() -> String {
-    any_of(systems::profiles().filter(|system| restarts_survivor(&system.name)))
-}
-
-fn restarts_survivor(adapter: &str) -> bool {
-    systems::declaration(adapter).is_some_and(|system| !system.reseats())
+    any_of(systems::profiles().filter(|system| system.declaration.is_some()))
 }
 
 /// Returns the only member of `cluster` that is left, if all others were on the `lost` hosts.

@@ -1,10 +1,9 @@
-//! The host and directory of a returning member or a new seat, from the agents' reports.
+//! The host and directory of a returning member, from the agents' reports.
 
 use std::time::Duration;
 
 use quorate_attest::agent_statement::FactKind;
 use quorate_attest::id::ClusterId;
-use quorate_node::systems;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;
@@ -15,62 +14,6 @@ use crate::session::Session;
 /// How long an agent that was just started may take to report its place.
 const PATIENCE: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(250);
-
-/// The parameters that name a seat.
-pub(crate) const SEAT_KEYS: [&str; 3] = ["member", "host", "directory"];
-
-/// Adds the seat's missing parameters to a declaration with method `reseat`. The seat is the first
-/// `dead` member whose agent runs. `params` and `dead` are `KEY=VALUE` pairs.
-pub(crate) async fn add_seat(
-    session: &Session,
-    cluster: Option<&ClusterId>,
-    dead: &[String],
-    params: &mut Vec<String>,
-) -> Result<(), Failure> {
-    let charter = session.charter().await?;
-    let cluster = session.cluster(cluster, &charter)?;
-    let system = charter.cluster(&cluster).and_then(|it| systems::declaration(it.adapter.as_str()));
-    if !system.is_some_and(|system| system.reseats()) {
-        return Ok(());
-    }
-    let dead = dead.iter().filter_map(|word| word.split('=').next());
-    let candidates: Vec<String> = match typed(params, "member") {
-        Some(member) => vec![member.to_owned()],
-        None => dead.map(str::to_owned).collect(),
-    };
-    let agents: Vec<(String, String)> = charter
-        .agents(&cluster)
-        .map(|line| (line.member.to_string(), line.key.name().to_string()))
-        .filter(|(member, _)| candidates.contains(member))
-        .collect();
-    let end = Instant::now() + PATIENCE;
-    while Instant::now() < end {
-        for (member, agent) in &agents {
-            let facts = session.newest_facts(cluster.as_str(), agent).await?;
-            let Some(place) =
-                facts.into_iter().find(|fact| fact.key == FactKind::Place && fact.fresh)
-            else {
-                continue;
-            };
-            for (key, value) in SEAT_KEYS.into_iter().zip([member].into_iter().chain(&place.values))
-            {
-                if typed(params, key).is_none() {
-                    params.push(format!("{key}={value}"));
-                }
-            }
-            return Ok(());
-        }
-        tokio::time::sleep(POLL).await;
-    }
-    let names = candidates.join(" or ");
-    let message = format!("a reseat needs a seat, and no agent of {names} reports a host for it");
-    let help = format!(
-        "give a replacement host the address and the agent folder of {names}; there run `quorate \
-         agent enrol MEMBER --new-journal agent.toml --reason 'new host'`, start the agent with \
-         {START_AGENT}, and repeat this command"
-    );
-    Err(Failure::known(ErrorCode::StaleEvidence, message).with("member", names).help(help))
-}
 
 /// Waits for the host and the directory that the member's agent reports. The agent checks both again
 /// before it acts, so a wrong answer here cannot start the member elsewhere.

@@ -34,9 +34,9 @@ pub(crate) fn profile() -> Profile {
         declaration: Some(Declaration {
             method: FORCE_NEW_CLUSTER.into(),
             backup_method: Some("restore".into()),
-            preferred_method: None,
             rejoins: true,
             bump: Some(Bump { param: act::BUMP.into(), max: act::BUMP_MAX.unsigned_abs() }),
+            ..Declaration::default()
         }),
         test: Some(TestRecipe {
             programs: vec!["etcd".to_owned(), "etcdctl".to_owned()],

@@ -19,9 +19,8 @@ pub(crate) fn profile() -> Profile {
         start_advice: Some(
             "If the cluster has never run, run the `quorate agent start-member` commands that \
              `quorate init` printed: the first has `--single`, and the other nodes then wait to be \
-             added. Otherwise run that command, without `--single`, only for nodes of version B. A \
-             start empties a node of version A, so rejoin it instead \
-             (docs/systems/inferadb-ledger.md).",
+             added. Otherwise run that command without `--single`, but never for a node of version A: \
+             a start empties it, so rejoin it instead (docs/systems/inferadb-ledger.md).",
         ),
         after_start: &[
             "Create the scratch vault, set its ids in each agent's `declare.scratch`, and restart the agents.",
@@ -29,7 +28,8 @@ pub(crate) fn profile() -> Profile {
             "A second `add-member` waits 5 minutes, or until `quorate decision ack` of the first.",
         ],
         declaration: Some(Declaration {
-            method: "reseat".into(),
+            method: "sole-voter".into(),
+            needs_running_survivor: true,
             preferred_method: Some("exec".into()),
             ..Declaration::default()
         }),

@@ -3,6 +3,7 @@
 use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 
+use super::start;
 use crate::planner::member::Member;
 use crate::planner::reason::{Caution, Reason};
 use crate::planner::state::ClusterState;
@@ -25,11 +26,15 @@ impl ClusterState {
         best: &Member,
         is_alternative: bool,
     ) -> Vec<PlannedStep> {
+        let can_start = best.is_voter() && best.has_agent() && !best.is_held;
+        let is_sound = !best.is_damaged() && !best.is_unrelated();
+        if self.answers.system.needs_running_survivor && !best.is_up() && can_start && is_sound {
+            // As an alternative, it follows a step that starts the member already.
+            return Vec::from_iter((!is_alternative).then(|| start(best, Reason::Stopped)));
+        }
         let running = self.select(|other| {
-            // A new seat has a live agent and no running member, and must not be held.
-            let is_seat = self.answers.system.reseats && !other.is_up();
             let may_run = !other.is_held && !self.has_proof(other, Some(best));
-            other.id != best.id && other.has_agent() && may_run && !is_seat
+            other.id != best.id && other.has_agent() && may_run
         });
         let when = match (best.is_unreadable(), is_alternative) {
             _ if best.is_unrelated() => When::IfDataRestored,
@@ -74,10 +79,8 @@ impl ClusterState {
         let declare = Declare { survivor: survivor.id.clone(), others, is_adoption, loss };
         let proven = declare.stopped_by(StopEvidence::Proof);
         let attested = declare.stopped_by(StopEvidence::Attested);
-        let reseats = self.answers.system.reseats;
-        // The stronger attestation is refused for a host whose agent runs, as that of a new seat must.
+        // The stronger attestation is refused for a host whose agent runs.
         let may_stay_off = !attested.is_empty()
-            && !reseats
             && !self.members.iter().any(|it| attested.contains(&it.id) && it.has_agent());
         let charter = self.answers.charter.as_ref().filter(|_| may_stay_off);
         let has_two_histories =
@@ -91,11 +94,10 @@ impl ClusterState {
             (has_two_histories && !is_adoption).then_some(Caution::UnrelatedData),
             self.known_loss(survivor),
             self.being_read(survivor),
-            (!reseats && !survivor.is_up()).then_some(Caution::MayNeedBackup),
+            (!survivor.is_up()).then_some(Caution::MayNeedBackup),
         ];
-        let reason = if reseats { Reason::Reseats } else { Reason::GoesOnAlone };
         let cautions = cautions.into_iter().flatten().collect();
-        PlannedStep { cautions, ..Operation::Declare(declare).because(reason) }
+        PlannedStep { cautions, ..Operation::Declare(declare).because(Reason::GoesOnAlone) }
     }
 
     /// Returns a warning if the disk of `member` may yet prove unreadable or foreign.

@@ -166,9 +166,9 @@ impl ClusterState {
         let has_only_cures =
             plan.steps.is_empty() && !curable.is_empty() && self.service() != Service::Serves;
         let way_on = has_only_cures.then(|| {
-            // A member of a system that reseats may lose its data at a stop.
+            // A stop helps only where the disk can be read afterwards.
             let may_hold = matches!(self.strategy(), Some(Strategy::Declaration))
-                && !self.answers.system.reseats
+                && !self.answers.system.needs_running_survivor
                 && !lacks_access;
             let running = curable.iter().filter(|(member, trouble)| {
                 // A stop cures no trouble that has a more exact name.

@@ -98,7 +98,7 @@ impl ClusterState {
         let answering = voters.iter().filter(|member| member.is_up()).count();
         let mut stopped = self.usable_voters();
         stopped.retain(|member| !member.is_up() && !self.has_left(member));
-        let keeps_members = self.failed_declaration().is_none() && !self.answers.system.reseats;
+        let keeps_members = self.failed_declaration().is_none();
         let mut held = self.releasable();
         held.retain(|member| {
             let is_related =
@@ -173,9 +173,6 @@ impl ClusterState {
             None
         } else if !member.has_agent() {
             Some(run_agent(Some(member), Reason::HostMayReturn))
-        } else if self.answers.system.reseats {
-            // The member may have lost its data at the stop, and returns as a new seat.
-            None
         } else if member.is_held {
             // A hold is also the first step towards a declaration, which the release would undo.
             let is_needed = best.is_none_or(|best| member.is_ahead_of(best));
@@ -219,7 +216,7 @@ impl ClusterState {
             let is_unread = member.note.as_ref().is_some_and(|note| note.source == Source::Memory);
             member.is_voter() && member.has_agent() && member.is_up() && is_unread
         });
-        let must_keep_running = self.answers.system.reseats;
+        let must_keep_running = self.answers.system.needs_running_survivor;
         let reason = Reason::Unread { members: ids(&unread), must_keep_running };
         let steps = vec![look_again(Some(unread.first()?), reason)];
         Some(RecoveryPlan::new(Situation::Unread(ids(&unread)), false, steps))

@@ -40,7 +40,8 @@ impl ClusterState {
             let is_tried = refused.iter().any(|it| survivor(it) == Some(member.id.as_str()));
             let is_eligible = if is_second_choice { member.is_dead() } else { member.is_voter() };
             let has_copy = member.has_readable_data() && !member.is_damaged();
-            let can_run = member.has_agent() && (member.is_up() || !self.answers.system.reseats);
+            let can_run = member.has_agent()
+                && (member.is_up() || !self.answers.system.needs_running_survivor);
             is_eligible && has_copy && can_run && !is_tried && !self.has_proof(member, None)
         });
         let Some(best) = self.best_survivor(untried, None).filter(|_| is_outage) else {

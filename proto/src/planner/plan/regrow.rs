@@ -94,7 +94,6 @@ impl ClusterState {
         if let Some(step) = self.follow_start(member).or_else(|| self.first_start(member)) {
             return vec![step];
         }
-        let needs_rejoin = member.is_tombstoned() || self.answers.system.reseats;
         if member.condition() == Some(MemberCondition::Alive)
             && !member.is_tombstoned()
             && !member.is_held
@@ -111,7 +110,7 @@ impl ClusterState {
             steps.push(enrol.because(Reason::HostGone).when(When::IfHostLost));
             steps.push(run_agent(Some(member), Reason::HostGone));
             steps.push(self.join(member, Reason::NeedsOwnKeys));
-        } else if !needs_rejoin {
+        } else if !member.is_tombstoned() {
             steps.extend(self.start_again(member));
         }
         match open {
@@ -157,7 +156,7 @@ impl ClusterState {
             operation(member.id.clone())
                 .because(Reason::ComesBack {
                     joins: system.rejoins,
-                    is_due: member.is_tombstoned() || system.reseats,
+                    is_due: member.is_tombstoned(),
                 })
                 .when(when)
         })

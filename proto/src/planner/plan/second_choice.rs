@@ -20,8 +20,8 @@ impl ClusterState {
             let is_lost = member.is_silent() || member.is_failing() && !member.has_agent();
             !member.is_up() && (is_lost || member.is_held || self.is_ruled_out(member))
         };
-        // A tombstoned member is stopped, and the survivor of a reseat must be running.
-        !self.answers.system.reseats
+        // A tombstoned member is stopped.
+        !self.answers.system.needs_running_survivor
             && self.members.iter().any(Member::is_dead)
             && self.voters().into_iter().all(is_out)
     }
@@ -73,7 +73,7 @@ impl ClusterState {
     /// Returns the plan if the cluster's only voter is down. A tombstoned member could take its place.
     pub(super) fn only_member_down(&self) -> Option<RecoveryPlan> {
         let [only] = self.voters()[..] else { return None };
-        if !only.is_failing() || self.takes_writes() || self.answers.system.reseats {
+        if !only.is_failing() || self.takes_writes() {
             return None;
         }
         let mut steps = Vec::new();
@@ -81,7 +81,9 @@ impl ClusterState {
             steps.push(start(only, Reason::OnlyCopy));
             let hold = Operation::Hold(only.id.clone(), Symptom::QuorumLost);
             let give_up = hold.because(Reason::OnlyCopyFails).when(When::Otherwise);
-            steps.extend(self.members.iter().any(Member::is_dead).then_some(give_up));
+            let has_choice = !self.answers.system.needs_running_survivor
+                && self.members.iter().any(Member::is_dead);
+            steps.extend(has_choice.then_some(give_up));
         } else {
             steps.push(run_agent(Some(only), Reason::OnlyCopy));
         }

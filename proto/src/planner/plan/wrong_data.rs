@@ -29,8 +29,7 @@ pub(super) fn remount(member: &Member, starts: bool) -> Option<PlannedStep> {
 impl ClusterState {
     /// Returns the plan that stops the members which run on wrong data. Their disks are compared then.
     pub(super) fn stray_members(&self) -> Option<RecoveryPlan> {
-        // The new seat of a reseat runs empty.
-        if self.answers.system.reseats || self.declaring().is_some() {
+        if self.declaring().is_some() {
             return None;
         }
         let report = self.report();
@@ -60,7 +59,7 @@ impl ClusterState {
         if damaged.is_empty()
             || !is_down
             || has_second_choice
-            || self.answers.system.reseats
+            || self.answers.system.needs_running_survivor
             || self.has_majority(|member| member.has_agent() && !member.is_damaged())
         {
             return None;

@@ -88,8 +88,7 @@ fn situation(plan: &RecoveryPlan) -> String {
 }
 
 /// Returns the sentence of a caution about the member `name`, with the space or line break after it.
-fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) -> String {
-    let until = if *reason == Reason::Reseats { "has a quorum again" } else { "has restarted" };
+fn caution(renderer: &Renderer, caution: &Caution, name: &str) -> String {
     match caution {
         Caution::Behind { member, by } => {
             format!("{member} is at least {by} revisions behind; they will be lost.\n")
@@ -127,12 +126,12 @@ fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) 
             )
         ),
         Caution::KeepFenced(members) => format!(
-            "A fencing device reports {} as off. Leave it so until {name} {until}. Some devices \
+            "A fencing device reports {} as off. Leave it so until {name} has restarted. Some devices \
              also say that of a suspended VM: power it off instead.\n",
             names(members)
         ),
         Caution::KeepPoweredOff(members) => format!(
-            "Make sure that {} stay powered off until {name} {until}. A paused or disconnected \
+            "Make sure that {} stay powered off until {name} has restarted. A paused or disconnected \
              host is not off.\n",
             names(members)
         ),
@@ -183,7 +182,7 @@ impl Renderer {
         let is_shown =
             |it: &&Caution| !(self.is_guided && matches!(it, Caution::MayAttestStaysOff { .. }));
         let cautions = step.cautions.iter().filter(is_shown);
-        let cautions = String::from_iter(cautions.map(|it| caution(self, it, &step.reason, name)));
+        let cautions = String::from_iter(cautions.map(|it| caution(self, it, name)));
         cautions + &self.reason(step, name)
     }
 
@@ -380,10 +379,6 @@ impl Renderer {
                 "Only if the silent hosts are lost, declare the others dead and restart {name} alone:"
             ),
             Reason::GoesOnAlone => format!("Declare the others dead and restart {name} alone:"),
-            Reason::Reseats => format!(
-                "Do not restart {name}. Run the agent of one lost member on a new host with an \
-                 empty data directory, then declare the others dead:"
-            ),
             Reason::Unread { members, must_keep_running } => {
                 let (verb, rest) = if *must_keep_running {
                     ("keep", "running, since a restart may lose data, and see the logs")

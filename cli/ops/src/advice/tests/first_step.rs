@@ -5,7 +5,7 @@ use quorate_proto::pb::v1::ClusterVerdict;
 use quorate_proto::planner::{ClusterState, FirstStep, Operation, Renderer, When, plan};
 
 use super::scene::Scene;
-use super::{CHAIN, RESEATS, questions, scripts};
+use super::{CHAIN, READS_NO_DISK, questions, scripts};
 
 fn advised(state: &ClusterState) -> ClusterVerdict {
     state.advised(&Renderer::new(state))
@@ -67,7 +67,7 @@ fn a_guided_command_is_named_only_if_nothing_less_harmful_comes_first() {
         (format!("up 7 idle, up 7 idle, up 7 idle; {LOST}"), "status"),
         (format!("up 7 idle, up 7 idle, lost 7; all {NO_PEERS}; {LOST}"), "status"),
         (format!("down 7, down 7, lost 7; all is=hung; {LOST}"), "status"),
-        (format!("up 7, down 7, down 7; system {RESEATS}; {LOST}"), "status"),
+        (format!("up 7, down 7, down 7; system {READS_NO_DISK}; {LOST}"), "status"),
         ("up 7, lost 7, lost 7; verdict unknown unreachable".to_owned(), "status"),
         (format!("up 7 serves, dead 7, dead 7; {DEAD}"), "declare-dead"),
         (format!("up 7 serves is=participating cause=disk-full, dead 7, dead 7; {DEAD}"), "status"),

@@ -8,7 +8,7 @@ use quorate_attest::start::StartKind;
 use quorate_proto::planner::{FirstStep, Operation, Renderer, When, plan};
 
 use super::scene::Scene;
-use super::{CHAIN, DECLARES, FAILS_OVER, RESEATS};
+use super::{CHAIN, DECLARES, FAILS_OVER, READS_NO_DISK};
 
 const CLUSTERS: u64 = 3_000;
 
@@ -16,7 +16,7 @@ const CLUSTERS: u64 = 3_000;
 enum System {
     Declares,
     StartsCold,
-    Reseats,
+    ReadsNoDisk,
     /// The first member is the primary.
     FailsOver,
     Chain,
@@ -66,9 +66,9 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 impl Cluster {
     fn generate(seed: u64) -> Self {
         use Process::{CutOff, Held, HostLost, Runs, Stopped};
-        use System::{Chain, Declares, FailsOver, Reseats, StartsCold};
+        use System::{Chain, Declares, FailsOver, ReadsNoDisk, StartsCold};
         let rng = &mut Rng::with_seed(seed);
-        let system = pick(rng, &[Declares, Declares, StartsCold, Reseats, FailsOver, Chain]);
+        let system = pick(rng, &[Declares, Declares, StartsCold, ReadsNoDisk, FailsOver, Chain]);
         // Without readings, nothing tells a primary from a standby.
         let has_readings = matches!(system, StartsCold | FailsOver) || rng.u8(..4) > 0;
         let has_barred = system != Chain && rng.u8(..3) == 0;
@@ -105,7 +105,7 @@ impl Cluster {
         match self.system {
             System::FailsOver => self.hosts[0].process == Process::Runs,
             System::Chain => 3 * running > 2 * voters,
-            System::Declares | System::StartsCold | System::Reseats => 2 * running > voters,
+            System::Declares | System::StartsCold | System::ReadsNoDisk => 2 * running > voters,
         }
     }
 
@@ -149,7 +149,7 @@ impl Cluster {
         let (system, outage) = match self.system {
             System::Declares => (DECLARES, "verdict not-serving quorum-lost"),
             System::StartsCold => ("system; recovery first cold", "verdict not-serving cold-start"),
-            System::Reseats => (RESEATS, "verdict not-serving quorum-lost"),
+            System::ReadsNoDisk => (READS_NO_DISK, "verdict not-serving quorum-lost"),
             System::FailsOver => (FAILS_OVER, "verdict not-serving primary-lost"),
             System::Chain => (CHAIN, "verdict not-serving stalled"),
         };

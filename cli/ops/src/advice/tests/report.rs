@@ -96,7 +96,6 @@ fn declaration(state: &ClusterState, declare: &Declare) -> String {
         format!("  proposes {}", Vec::from_iter(options).join(" ")),
         list("attested", &attested),
         list("running", running.map(|member| &member.id)),
-        flag(state.answers.system.reseats, "; reseats").to_owned(),
     ];
     parts.concat()
 }

@@ -42,8 +42,6 @@ struct Hosts {
     attested: Vec<String>,
     /// The survivor and those attested members whose agents run, so that their hosts are on.
     running: Vec<String>,
-    /// Whether a dead member's agent runs on a new host, as the seat of a reseat.
-    reseats: bool,
 }
 
 impl Hosts {
@@ -56,7 +54,6 @@ impl Hosts {
             survivor: declare.survivor.to_string(),
             attested: names(&attested),
             running: running.map(|member| member.id.to_string()).collect(),
-            reseats: state.answers.system.reseats,
         }
     }
 }
@@ -66,22 +63,15 @@ pub(super) fn one_vote(key: PathBuf, confirm: Confirm) -> Submission {
     Submission { key: Some(key), confirm, ..Submission::default() }
 }
 
-/// Returns whether to offer `stays-off`, which is refused for a host whose agent runs. The agent of a
-/// reseat's seat must run, even if it does not yet.
+/// Returns whether to offer `stays-off`, which is refused for a host whose agent runs.
 fn may_stay_off(choice: &Hosts) -> bool {
-    !choice.reseats && choice.attested.iter().all(|host| !choice.running.contains(host))
+    choice.attested.iter().all(|host| !choice.running.contains(host))
 }
 
 /// Returns the help for a flag that names `member`, whose agent runs.
 fn way_forward(choice: &Hosts, member: &str) -> String {
     let next = if choice.survivor == member {
         format!("If {member} is to survive, repeat this command without its name")
-    } else if choice.reseats {
-        format!(
-            "If {member} is the seat on a new host and the old hosts are off, give --powered-off {} \
-             instead of --stays-off: the survivor then waits",
-            choice.attested.join(",")
-        )
     } else {
         format!("Power the host of {member} off, and repeat this command once its agent is silent")
     };
@@ -462,30 +452,24 @@ impl Guide<'_> {
 mod tests {
     use super::*;
 
-    fn choice(reseats: bool, running: &str) -> Hosts {
+    fn choice(running: &str) -> Hosts {
         Hosts {
             survivor: "n1".to_owned(),
             attested: vec!["n2".to_owned(), "n3".to_owned()],
             running: running.split(',').map(str::to_owned).collect(),
-            reseats,
         }
     }
 
     #[test]
-    fn stays_off_is_not_offered_if_an_attested_agent_runs_or_must_run() {
-        assert!(may_stay_off(&choice(false, "n1")));
-        assert!(!may_stay_off(&choice(false, "n1,n2")));
-        assert!(!may_stay_off(&choice(true, "n1")));
+    fn stays_off_is_not_offered_if_an_attested_agent_runs() {
+        assert!(may_stay_off(&choice("n1")));
+        assert!(!may_stay_off(&choice("n1,n2")));
     }
 
     #[test]
     fn a_refused_flag_names_the_way_forward() {
-        for (reseats, member, next) in [
-            (true, "n2", "give --powered-off n2,n3 instead of --stays-off"),
-            (false, "n2", "Power the host of n2 off"),
-            (true, "n1", "without its name"),
-        ] {
-            let help = way_forward(&choice(reseats, "n1,n2"), member);
+        for (member, next) in [("n2", "Power the host of n2 off"), ("n1", "without its name")] {
+            let help = way_forward(&choice("n1,n2"), member);
             assert!(help.contains(next), "{help}");
         }
     }
