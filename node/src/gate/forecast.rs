@@ -9,9 +9,12 @@ use quorate_attest::mutant;
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_platform::blocking;
 
-use super::decide::Gate;
+use super::decide::{Gate, Means};
 use super::disk::DiskReport;
 use super::launch::{check_not_alone, join_only};
+use super::refusal::Refusal;
+use super::rule::{self, Closed, Facts};
+use super::wire::Answer;
 use crate::action::Action;
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -81,7 +84,7 @@ pub(super) async fn forecast_in_agent(
     let judged = blocking::run(move || {
         // The gate reads the file as it is then, and not as the agent has loaded it.
         let config = Config::load(&file).map_err(|why| format!("its gate would fail: {why}"))?;
-        judge(&config, &launch, planned, report.as_ref())
+        judge(&config, &launch, planned, report)
     });
     judged.await.map_err(|why| why.to_string())?
 }
@@ -98,11 +101,24 @@ async fn gated_start(service: Option<Service>) -> Option<Launch> {
     (is_gated && !mutant::is("preflight-skips-gate")).then_some(command)
 }
 
+/// Applies the gate's rule to the facts of now, as if the agent had nothing against the start.
+fn foresee(gate: &Gate, planned: Planned, report: Option<DiskReport>) -> Result<(), Refusal> {
+    let facts = gate.gather(Ok(Answer::Ordinary), Means::Ordinary)?;
+    let mut facts = Facts { planned: Some(planned), ..facts };
+    let disk = (&facts.place, gate.readmission(facts.history()));
+    facts.asked.disk = report.map(|report| gate.disk.facts(report, disk));
+    match rule::judge(&facts) {
+        // The agent may have yet to write its state.
+        Err(Closed::Refuse(refusal)) if facts.known.is_ok() => Err(refusal),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
 fn judge(
     config: &Config,
     command: &Launch,
     planned: Planned,
-    report: Option<&DiskReport>,
+    report: Option<DiskReport>,
 ) -> Result<(), String> {
     // A gate that the agent does not start itself may run as root, and see what the agent cannot.
     let is_hidden = Place::look(&config.gate).is_err_and(|why| why.kind() == PermissionDenied);
@@ -112,7 +128,7 @@ fn judge(
     let gate = Gate::of(config, Clock::system());
     let gate = gate.map_err(|why| format!("its gate would fail: {why}"))?;
     let refused = |why: String| format!("its gate would refuse the start: {why}");
-    gate.foresee(planned, report).map_err(|why| refused(why.to_string()))?;
+    foresee(&gate, planned, report).map_err(|why| refused(why.to_string()))?;
     if planned == Planned::Alone {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! The gate's rules, as pure functions of the verified log, the data directory and the time.
+//! The parts of the gate's [rule](super::rule) that are pure functions of the verified log, the data directory and the time.
 
 use quorate_attest::certificate::{
     CertificateRefused, Trusted, judge_freshness, judge_window, verify_certificate,
@@ -33,7 +33,8 @@ pub struct Who {
 /// A refusal that a fail-open gate reports only as a warning.
 pub type Warning = Refusal;
 
-/// Decides whether the member may start. `pinned` has the settings if no state is known.
+/// Decides whether the log lets the member start. `pinned` has the settings if no state is known.
+/// `is_where_readmitted` says whether `place` has the directory that its readmission names.
 ///
 /// # Errors
 /// [`Refusal`]. Every gate refuses a member that is known to be dead. If the state is unknown, a
@@ -43,6 +44,7 @@ pub fn judge_start(
     known: Result<&Known, NotKnown>,
     pinned: &Charter,
     place: &Place,
+    is_where_readmitted: bool,
     now: LogTime,
 ) -> Result<Option<Warning>, Refusal> {
     let cluster = who.cluster.clone();
@@ -54,7 +56,7 @@ pub fn judge_start(
         return Err(Refusal::NotMember { cluster, member: who.member.clone() });
     };
     if let Some(cluster) = history.cluster(&who.cluster) {
-        not_dead(who, known, cluster, place)?;
+        not_dead(who, known, cluster, place, is_where_readmitted)?;
     }
     if history.charter().member(&who.cluster, &who.member).is_none() {
         return Err(Refusal::NotMember { cluster, member: who.member.clone() });
@@ -62,6 +64,11 @@ pub fn judge_start(
     if let Some(alarm) = known.view.alarm() {
         let alarm = alarm.to_string();
         return by_charter(history.charter(), who, Refusal::Alarm { alarm });
+    }
+    // A head that is dated ahead counts as outdated. Its log still says who is dead, and whether the gate
+    // fails open.
+    if let Err(source) = known.check_dates(now) {
+        return by_charter(history.charter(), who, Refusal::NothingKnown { cluster, source });
     }
     if !known.view.is_fresh(now) {
         let max_age = history.charter().max_age.words().to_string();
@@ -90,6 +97,7 @@ pub(super) fn not_dead(
     known: &Known,
     cluster: &ClusterHistory,
     place: &Place,
+    is_where_readmitted: bool,
 ) -> Result<(), Refusal> {
     let standing = &cluster.standing;
     let tombstone = standing.dead_members.get(&who.member);
@@ -129,7 +137,7 @@ pub(super) fn not_dead(
     let wanted = readmission.directory.as_str();
     let directory = place.directory.as_ref().map(|directory| directory.display().to_string());
     match directory {
-        Some(_) if is_marked || place.is_at(wanted) => {}
+        Some(_) if is_marked || is_where_readmitted => {}
         Some(directory) => return Err(elsewhere("directory", wanted, &directory)),
         None => return Err(elsewhere("directory", wanted, "not named by [gate] directory")),
     }

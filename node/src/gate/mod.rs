@@ -10,14 +10,15 @@
 //!   this member as the survivor. This always fails closed.
 //!
 //! The agent's [`Gatekeeper`] keeps `gate.state` and holds the permission. The [`Gate`], a separate
-//! process, verifies both, and needs no agent for a normal start. Its rules are pure:
-//! [`judge_start`] and [`judge_alone`].
+//! process, verifies both, and needs no agent for a normal start. It gathers the facts once (`gather`), judges
+//! them by one pure function (`rule`), and then acts (`decide`).
 
 mod arming;
 mod ask;
 mod decide;
 pub(crate) mod disk;
 mod forecast;
+mod gather;
 pub mod grounds;
 mod hold_requests;
 mod hosts;
@@ -27,7 +28,9 @@ mod launch;
 pub(crate) mod loss;
 mod marks;
 mod offline;
+mod queries;
 mod refusal;
+mod rule;
 mod state;
 pub mod stopper;
 mod unsettled;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::history::History;
-use quorate_attest::id::{KeyName, Nonce};
+use quorate_attest::id::{KeyName, MemberId, Nonce};
 use quorate_attest::mutant;
 use quorate_attest::offline_start::{
     PERMIT_LIFETIME, PeerStatement, STATEMENT_LIFETIME, StartRequest,
@@ -36,7 +36,7 @@ impl LiftableRefusal {
 }
 
 /// The grounds for one start without a fresh head.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Authorization {
     /// All statements, for the nonce drawn at this uptime.
     Statements { drawn: Duration, count: usize },
@@ -44,8 +44,19 @@ pub(super) enum Authorization {
     Permit { nonce: Nonce, operators: Vec<String> },
 }
 
-/// The statements that are missing, each with its cause.
-type MissingStatements = Vec<String>;
+/// The other agents' verified replies to a request for statements.
+#[derive(Debug, Clone)]
+pub(super) enum PeerReplies {
+    All(Authorization),
+    /// The statements that are missing, each with its cause.
+    Missing(Vec<String>),
+    /// The agent of `peer` knows that `member` must not start.
+    Dead {
+        member: MemberId,
+        peer: MemberId,
+        why: String,
+    },
+}
 
 /// The gate's means to start without a fresh head.
 #[derive(Debug)]
@@ -77,26 +88,6 @@ impl Offline {
         self.uptime.now().is_ok_and(|now| now >= end) && !mutant::is("permit-request-never-expires")
     }
 
-    /// Collects statements, and looks for a permit if some are missing.
-    ///
-    /// The peers are asked also when a permit is there: one of them may know a tombstone.
-    pub(super) fn authorization(
-        &self,
-        who: &Who,
-        history: &History,
-    ) -> Result<Result<Authorization, MissingStatements>, Refusal> {
-        let mut missing = match self.statements(who, history)? {
-            Ok(authorization) => return Ok(Ok(authorization)),
-            Err(missing) => missing,
-        };
-        match self.permit(history) {
-            Ok(Some(authorization)) => return Ok(Ok(authorization)),
-            Ok(None) => {}
-            Err(why) => missing.push(format!("the permit is refused: {why}")),
-        }
-        Ok(Err(missing))
-    }
-
     /// Uses the grounds up, as the gate's last step. Returns the words for the member's log.
     pub(super) fn spend(&self, authorization: &Authorization) -> Result<String, String> {
         match authorization {
@@ -116,17 +107,15 @@ impl Offline {
         }
     }
 
-    fn statements(
-        &self,
-        who: &Who,
-        history: &History,
-    ) -> Result<Result<Authorization, MissingStatements>, Refusal> {
-        let Some(peers) = &self.peers else {
-            return Ok(Err(vec!["the agent's configuration has no [peer_statements]".to_owned()]));
+    /// Asks the other agents for their statements. This call blocks.
+    pub(super) fn statements(&self, who: &Who, history: Option<&History>) -> PeerReplies {
+        let Some((peers, history)) = self.peers.as_ref().zip(history) else {
+            let why = "the agent's configuration has no [peer_statements]";
+            return PeerReplies::Missing(vec![why.to_owned()]);
         };
         let (drawn, nonce) = match self.uptime.now().and_then(|now| Ok((now, draw_nonce()?))) {
             Ok(drawn) => drawn,
-            Err(why) => return Ok(Err(vec![why.to_string()])),
+            Err(why) => return PeerReplies::Missing(vec![why.to_string()]),
         };
         // Tombstoned members too: a later declaration may have made one of them the survivor.
         let agents = history.charter().agents(&who.cluster);
@@ -136,7 +125,7 @@ impl Offline {
         let decision = decision.map_or(0, |number| number.get());
         let request = StatementRequest { nonce: nonce.to_string(), decision };
         let mut replies = peers.ask(history.charter(), &names, &request).into_iter();
-        let mut missing = MissingStatements::new();
+        let mut missing = Vec::new();
         for giver in &givers {
             let counted = match replies.next().unwrap_or_else(|| Err("no reply".to_owned())) {
                 Ok(StatementReply::Given { note }) => Signed::parse(note.as_bytes())
@@ -147,7 +136,7 @@ impl Offline {
                     }),
                 Ok(StatementReply::Dead { why }) => {
                     let (peer, why) = (giver.member.clone(), printable(&why));
-                    return Err(Refusal::DeadByPeer { member: who.member.clone(), peer, why });
+                    return PeerReplies::Dead { member: who.member.clone(), peer, why };
                 }
                 Ok(StatementReply::Withheld { why }) | Err(why) => Err(why),
             };
@@ -156,11 +145,19 @@ impl Offline {
             }
         }
         let authorization = Authorization::Statements { drawn, count: givers.len() };
-        Ok(if missing.is_empty() { Ok(authorization) } else { Err(missing) })
+        if missing.is_empty() {
+            PeerReplies::All(authorization)
+        } else {
+            PeerReplies::Missing(missing)
+        }
     }
 
-    pub(super) fn permit(&self, history: &History) -> Result<Option<Authorization>, String> {
-        let Some(request) = &self.request else { return Ok(None) };
+    /// Reads and verifies the permit for this gate's request, if one is offered.
+    pub(super) fn permit(
+        &self,
+        history: Option<&History>,
+    ) -> Result<Option<Authorization>, String> {
+        let Some((request, history)) = self.request.as_ref().zip(history) else { return Ok(None) };
         let offered = self.permits.offered(request.nonce).map_err(|why| why.to_string())?;
         let Some(permit) = offered else { return Ok(None) };
         if self.is_request_old() {

@@ -6,6 +6,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::charter::Version;
@@ -72,10 +73,32 @@ pub enum NotKnown {
     },
     /// It failed verification against the pinned charter.
     #[error("the state in {path} failed verification: {source}")]
-    Refused { path: PathBuf, source: Box<TrustRefused> },
+    Refused { path: PathBuf, source: Arc<TrustRefused> },
     /// A coordinator signed later than now: this clock, or that one, is wrong.
     #[error("{name} cosigned the head at {}, which this host's clock has not reached", time.utc())]
     Future { name: KeyName, time: CosignTime },
+}
+
+impl Clone for NotKnown {
+    fn clone(&self) -> Self {
+        match self {
+            Self::Missing { path } => Self::Missing { path: path.clone() },
+            Self::Unreadable(why) => Self::Unreadable(copy_error(why)),
+            Self::Damaged(why) => Self::Damaged(copy_error(why)),
+            Self::Other { path, found, wanted } => {
+                Self::Other { path: path.clone(), found: found.clone(), wanted: wanted.clone() }
+            }
+            Self::Refused { path, source } => {
+                Self::Refused { path: path.clone(), source: source.clone() }
+            }
+            Self::Future { name, time } => Self::Future { name: name.clone(), time: *time },
+        }
+    }
+}
+
+/// Returns an error of the same kind and text.
+pub(super) fn copy_error(error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), error.to_string())
 }
 
 /// Verified state, with facts that the log does not hold.
@@ -166,7 +189,7 @@ impl GateState {
     /// Verifies it against the pinned charter, except for its age.
     pub fn verify(self, path: &Path, anchor: Anchor, now: LogTime) -> Result<Known, NotKnown> {
         let refused =
-            |source| NotKnown::Refused { path: path.to_owned(), source: Box::new(source) };
+            |source| NotKnown::Refused { path: path.to_owned(), source: Arc::new(source) };
         let mut trust = Trust::resume(anchor, &self.pinned).map_err(refused)?;
         if let Some(heads) = self.alarm {
             trust = trust.alarmed(heads);

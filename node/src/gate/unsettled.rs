@@ -5,16 +5,16 @@
 //! authority either: two operators' permit overrules it.
 
 use quorate_attest::history::History;
-use quorate_attest::id::{KeyName, MemberId};
+use quorate_attest::id::MemberId;
 use quorate_attest::memory::Topic;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use super::judge::Who;
 use super::refusal::Refusal;
-use crate::gate::grounds::PeerAgents;
+use super::rule::{Closed, Need};
 use crate::host::Place;
-use crate::log::trust::{Difference, View};
+use crate::log::trust::{Difference, Testimony, View};
 
 fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Refusal {
     let (member, peer) = (who.member.clone(), peer.clone());
@@ -38,13 +38,13 @@ pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Refusal {
 /// Judges an ordinary start. Returns the refusal that only a permit lifts, if there is one.
 ///
 /// # Errors
-/// The member's own agent remembers that it must not start.
+/// The member's own agent remembers that it must not start, or the `testimonies` are needed.
 pub(super) fn judge(
     who: &Who,
     view: &View,
     place: &Place,
-    peers: Option<&dyn PeerAgents>,
-) -> Result<Option<Refusal>, Refusal> {
+    testimonies: Option<&[(MemberId, Testimony)]>,
+) -> Result<Option<Refusal>, Closed> {
     let Some(history) = view.history() else { return Ok(None) };
     let ordered = ordered(who, history);
     if ordered == Some(Kind::DeclareDead) || mutant::is("unsettled-gate-opens") {
@@ -52,16 +52,13 @@ pub(super) fn judge(
     }
     let own = view.differences();
     if let Some(difference) = own.iter().find(|it| restricts(who, place, it)) {
-        return Err(refusal(who, &who.member, difference));
+        return Err(refusal(who, &who.member, difference).into());
     }
     let mut all: Vec<_> = own.iter().map(|it| (&who.member, it.clone())).collect();
     let is_recovered = history.origin().incarnation.get() > 1;
-    if let Some(peers) = peers.filter(|_| is_recovered && !mutant::is("gate-asks-no-peer")) {
-        let others = || history.charter().agents(&who.cluster).filter(|it| it.member != who.member);
-        let names: Vec<KeyName> = others().map(|line| line.key.name().clone()).collect();
-        for (line, reply) in others().zip(peers.recall(history.charter(), &names)) {
-            let differences = reply.map(|it| view.differences_from(&it)).unwrap_or_default();
-            all.extend(differences.into_iter().map(|difference| (&line.member, difference)));
+    if is_recovered && !mutant::is("gate-asks-no-peer") {
+        for (peer, testimony) in testimonies.ok_or(Closed::Ask(Need::Testimonies))? {
+            all.extend(view.differences_from(testimony).into_iter().map(|it| (peer, it)));
         }
     }
     // Operators' decisions on this member go ahead, and so does a gate that fails open.

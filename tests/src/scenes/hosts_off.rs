@@ -152,7 +152,7 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
     let known =
         Known { is_heard: view.is_heard(), view, dead_since: None, era: Default::default() };
     let place = Place::look(&GateConfig::default()).expect("a host");
-    match judge_start(&who("n2"), Ok(&known), &world.charter.statement, &place, world.now) {
+    match judge_start(&who("n2"), Ok(&known), &world.charter.statement, &place, false, world.now) {
         Ok(_) => Err("one-writer: n2 starts beside a survivor that has not waited"),
         Err(_) if case.skips => Ok(()),
         Err(_) => Err("one-writer: the survivor does not wait"),

@@ -10,10 +10,8 @@ use quorate_attest::remediation::Kind;
 
 use super::read::read;
 use super::report::{DiskReport, Sight, fault};
-use super::{Disk, DiskGuard};
 use crate::action::{Action, DiskError, Precondition};
 use crate::adapters::Adapters;
-use crate::gate::Refusal;
 use crate::gate::forecast::{Planned, forecast_in_agent};
 use crate::reading::{DiskCheck, Readings};
 
@@ -67,17 +65,6 @@ async fn judge_data(
     report.is_current |= !is_stopped && report.start == Start::Allowed;
     let is_open = report.sight == Sight::Pending || matches!(disk, Err(DiskError::InUse(_)));
     Ok((!is_open).then_some(report))
-}
-
-impl DiskGuard {
-    /// Checks that the gate could identify a disk of which it gets this `report`.
-    pub(in crate::gate) fn foresee(
-        &self,
-        report: &DiskReport,
-        disk: Disk<'_>,
-    ) -> Result<(), Refusal> {
-        self.identify(report, disk).map(drop)
-    }
 }
 
 fn is_checked(known: &KnownData) -> bool {
