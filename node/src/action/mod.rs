@@ -15,11 +15,13 @@ pub mod chain;
 mod declared;
 pub(crate) mod fencing;
 mod forecast;
+pub mod operation;
 mod parameters;
 pub(crate) mod permit;
 pub mod plan;
 mod preflight;
 mod reader;
+pub(crate) mod restart;
 pub mod role;
 mod snapshots;
 pub mod starts;
@@ -237,7 +239,7 @@ impl Order {
     #[must_use]
     pub fn step(&self) -> Step {
         let end = tokio::time::Instant::now() + self.deadline;
-        Step { tag: self.proposal, end, stop: self.stop.clone() }
+        Step { tag: self.proposal, token: self.token.to_string(), end, stop: self.stop.clone() }
     }
 
     /// Runs `work`, or drops it and returns `None` when operators abandon the action.
@@ -332,6 +334,7 @@ impl From<StepError> for Execution {
     fn from(error: StepError) -> Self {
         match error {
             StepError::Refused(why) => Self::refused(why),
+            StepError::Superseded(why) => Self::new(Answer::RefusedStaleFence, why),
             StepError::Failed(why) => Self::failed(why),
             StepError::Unknown(why) => Self::unknown(why),
         }
@@ -598,20 +601,6 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         let _ = proposal;
         self.verify(prepared, deadline).await
     }
-}
-
-/// The part of a cluster's adapter that verifies restarts of this agent's member.
-#[async_trait]
-pub trait RestartJudge: Send + Sync + fmt::Debug {
-    /// Measures the cluster before a restart and says whether the restart is safe. The witness must
-    /// not use the names of the restarting adapter's measurements.
-    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>);
-
-    /// Lets a working member hand its duties over, just before the restart stops it.
-    async fn before_stop(&self, _order: &Order) {}
-
-    /// Compares the restarted member with `before`. It may wait up to `deadline` for it to catch up.
-    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect;
 }
 
 /// The result of stopping the member.

@@ -11,10 +11,9 @@ use quorate_attest::remediation::Kind;
 
 use super::alone::StartAlone;
 use super::chain::Chain;
+use super::operation::Operations;
 pub use super::starts::Starts;
-use super::{
-    Action, Adapter, Finding, MemberReader, Observation, Precondition, RestartJudge, Snapshots,
-};
+use super::{Action, Adapter, Finding, MemberReader, Observation, Precondition, Snapshots};
 use crate::host::GateConfig;
 
 /// The roles that an adapter has. A wrapper passes on the whole value, so it cannot omit a method.
@@ -29,6 +28,8 @@ pub struct Roles<'a> {
     pub starts: Option<&'a dyn Starts>,
     pub chain: Option<&'a dyn Chain>,
     pub rehearsal: Option<&'a dyn StartAlone>,
+    /// The system's part in the restarts that another adapter executes.
+    pub restarts: Option<&'a dyn Operations>,
 }
 
 impl Roles<'_> {
@@ -44,6 +45,7 @@ impl Roles<'_> {
             starts: self.starts.or(other.starts),
             chain: self.chain.or(other.chain),
             rehearsal: self.rehearsal.or(other.rehearsal),
+            restarts: self.restarts.or(other.restarts),
         }
     }
 
@@ -91,11 +93,6 @@ pub trait ClusterView: Send + Sync + fmt::Debug {
 
     /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
     fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        None
-    }
-
-    /// Returns the verifier of restarts that another adapter executes on this cluster's members.
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
         None
     }
 

@@ -15,6 +15,8 @@ use tokio_util::sync::CancellationToken;
 pub struct Step {
     /// Marks the programs that the step runs, so that the agent can end them.
     pub tag: ProposalId,
+    /// The fencing token as text, for a program that fences by itself.
+    pub token: String,
     /// The time at which the step must have ended.
     pub end: Instant,
     /// Cancelled when the step's programs must be killed at once.
@@ -44,6 +46,9 @@ pub enum StepError {
     /// It touched nothing.
     #[error("{0}")]
     Refused(String),
+    /// It touched nothing, because its program has seen a newer token.
+    #[error("{0}")]
+    Superseded(String),
     /// It has ended without its change.
     #[error("{0}")]
     Failed(String),

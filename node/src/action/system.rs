@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::alone::StartAlone;
 use super::chain::Chain;
+use super::operation::Operations;
 use super::role::{Bans, ClusterView, Detector, Starts};
 use super::{Adapter, MemberReader};
 
@@ -22,6 +23,8 @@ pub struct System {
     pub bans: Option<Arc<dyn Bans>>,
     pub starts: Option<Arc<dyn Starts>>,
     pub rehearsal: Option<Arc<dyn StartAlone>>,
+    /// Its part in the restarts of its member.
+    pub restarts: Option<Arc<dyn Operations>>,
     /// The common procedures over its primitives. Each executes the kinds that it describes.
     pub procedures: Vec<Arc<dyn Adapter>>,
 }

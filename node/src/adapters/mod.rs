@@ -20,4 +20,5 @@ pub use crate::remediations::data;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
 pub use crate::remediations::rejoin::place::seat_conditions;
 pub use crate::remediations::restart::adapter::RestartAdapter;
+pub use crate::remediations::restart::judge::RestartJudge;
 pub use crate::remediations::table::AdapterConfigError;

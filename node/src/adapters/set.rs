@@ -31,7 +31,7 @@ use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::failover::PowerProofs;
 use crate::remediations::rejoin::ReadmitAdapter;
-use crate::remediations::restart::judge::JudgedRestart;
+use crate::remediations::restart::judge::{JudgedRestart, RestartJudge};
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -301,8 +301,8 @@ impl Adapters {
     /// Has the cluster's own adapter verify each `restart`, if it can.
     #[must_use]
     pub(crate) fn judging_restarts(mut self) -> Self {
-        let judge = self.cluster_views().find_map(ClusterView::restart_judge);
-        let judge = judge.or_else(|| self.guarded.judge());
+        let executing = self.by_kind.values().map(|listed| &listed.adapter);
+        let judge = RestartJudge::among(executing.chain(&self.guarded.adapters));
         if let (Some(judge), Some(listed)) = (judge, self.by_kind.get_mut(&Kind::Restart)) {
             let restarter = Arc::clone(&listed.adapter);
             listed.adapter = Arc::new(JudgedRestart { restarter, judge });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::agent_state::AgentState;
-use crate::action::{Adapter, MemberReader, RestartJudge};
+use crate::action::{Adapter, MemberReader};
 use crate::member::programs::Programs;
 
 /// The adapters of this agent that are not capabilities.
@@ -36,10 +36,5 @@ impl GuardedSystems {
     pub(crate) fn reader(&self) -> Option<&dyn MemberReader> {
         let of_adapter = self.adapters.iter().find_map(|adapter| adapter.roles().reader);
         of_adapter.or(self.reader.as_deref())
-    }
-
-    /// Returns the cluster's check that the member works and still has its data, if there is one.
-    pub(crate) fn judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        self.adapters.iter().find_map(|adapter| adapter.roles().cluster?.restart_judge())
     }
 }

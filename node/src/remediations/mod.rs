@@ -8,6 +8,7 @@ pub(crate) mod failover;
 pub(crate) mod host_care;
 pub(crate) mod modes;
 pub(crate) mod named;
+pub(crate) mod operation;
 pub(crate) mod rejoin;
 pub(crate) mod restart;
 mod system;

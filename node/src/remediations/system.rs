@@ -82,6 +82,7 @@ impl Adapter for SystemAdapter {
             starts: system.starts.as_deref(),
             chain: system.chain.as_deref(),
             rehearsal: system.rehearsal.as_deref(),
+            restarts: system.restarts.as_deref(),
         };
         self.all().fold(own, |roles, procedure| roles.or(procedure.roles()))
     }

@@ -562,31 +562,24 @@ async fn a_volumes_copy_is_restored_without_moving_the_directory() {
 
 #[tokio::test]
 async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
+    let restart = action_with(Kind::Restart, "member:n1", &[]);
+    let judge = |adapter: EtcdAdapter| {
+        let adapter: std::sync::Arc<dyn Adapter> = std::sync::Arc::new(adapter);
+        quorate_node::adapters::RestartJudge::among([&adapter]).expect("a judge")
+    };
     let own = || StandIn { believes: ClusterView::NoLeader, ..StandIn::default() };
     for (n2, held) in
         [(nowhere().await, ConditionResult::No), (serve(own()).await, ConditionResult::Yes)]
     {
         let member = Survivor::start(own(), n2, nowhere().await).await;
-        let (_, conditions) = member
-            .adapter
-            .roles()
-            .cluster
-            .expect("its cluster")
-            .restart_judge()
-            .expect("a judge")
-            .before(SOON)
-            .await;
+        let (_, conditions) =
+            judge(member.adapter.clone()).before(&restart, None, SOON).await.expect("examined");
         assert_eq!(conditions[0].held, held, "{conditions:?}");
     }
-    let stopped = adapter(nowhere().await)
-        .roles()
-        .cluster
-        .expect("its cluster")
-        .restart_judge()
-        .expect("a judge");
-    let (before, conditions) = stopped.before(SOON).await;
+    let stopped = judge(adapter(nowhere().await));
+    let (before, conditions) = stopped.before(&restart, None, SOON).await.expect("examined");
     assert_eq!(conditions[0].held, ConditionResult::Yes, "{conditions:?}");
-    let verdict = stopped.after(&before, SOON).await;
+    let verdict = stopped.after(&restart, &before, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "it has no quorum: {verdict:?}");
 }
 

@@ -14,11 +14,11 @@ use super::request::Request;
 use super::swap::with_work_folder;
 use super::system::run;
 use super::{Backup, BackupError, Data, Manifest, links, measure};
+use crate::action::restart::SIGNING_STATE;
 use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::disk_identity::resolved;
 use crate::host::join::join_all;
 use crate::probe::{self, Presence};
-use crate::remediations::restart::SIGNING_STATE;
 
 /// The measurement that holds the position which the member must reach on its new data.
 pub(super) const EXPECTED: &str = "expected-position";

@@ -18,7 +18,8 @@ use super::loss;
 use super::replication::Group;
 use super::survey::ReplicationSurvey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
-use crate::action::role::{ClusterView, Roles};
+use crate::action::operation::Operations;
+use crate::action::role::Roles;
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
     Order, Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
@@ -355,10 +356,10 @@ impl Adapter for Promote {
     fn roles(&self) -> Roles<'_> {
         let is_member = self.group.members.contains(&self.fence.own);
         let reader: &dyn MemberReader = &*self.group.driver;
-        let group: &dyn ClusterView = &self.group;
+        let group: &dyn Operations = &self.group;
         Roles {
             // A driver that sees no disk has nothing to check, and must not displace another judge.
-            cluster: (is_member && self.group.driver.reads_disks()).then_some(group),
+            restarts: (is_member && self.group.driver.reads_disks()).then_some(group),
             detector: Some(self),
             reader: is_member.then_some(reader),
             rehearsal: self.group.driver.rehearsal(),

@@ -37,6 +37,7 @@ use crate::member::text::list;
 use crate::member::undo_timer::UndoFile;
 use crate::member::wait::Wait;
 use crate::remediations::named::{OwnTargets, check_name, choose};
+use crate::remediations::restart::judge::RestartJudge;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -157,7 +158,10 @@ pub(crate) fn build(
         limits: BTreeMap::new(),
         network: config.network.map(|it| network::Network::new(site, &table, it)).transpose()?,
         dependencies: BTreeMap::new(),
-        member: Member { probe: site.probe.own.clone(), judge: table.guarded().judge() },
+        member: Member {
+            probe: site.probe.own.clone(),
+            judge: RestartJudge::among(&table.guarded().adapters),
+        },
         own: OwnTargets::of(site),
         settle: Duration::from_millis(settle_ms),
         stable: Duration::from_millis(stable_ms),
@@ -208,7 +212,7 @@ impl HostCare {
     /// Checks once that the goal holds and that the member is no worse off.
     async fn is_well(&self, remedy: &dyn Remedy, before: &Prepared) -> Result<String, String> {
         let fact = remedy.is_cured(&before.action, ASK).await?;
-        self.member.still_works(&before.witness, ASK).await?;
+        self.member.still_works(before, ASK).await?;
         Ok(fact)
     }
 
@@ -256,7 +260,7 @@ impl HostCare {
                 Ok(()) => (Effect::Effective, fact),
                 Err(loss) => (Effect::Harmful, loss),
             },
-            Err(why) => match self.member.still_works(&before.witness, ASK).await {
+            Err(why) => match self.member.still_works(before, ASK).await {
                 Ok(()) => (Effect::Ineffective, why),
                 Err(harm) => (Effect::Harmful, harm),
             },
@@ -305,7 +309,7 @@ impl Adapter for HostCare {
         // A vote has `deadline` in all, and a member that hangs must not use it up.
         let each = deadline / 3;
         let (measured, member) =
-            tokio::join!(remedy.measure(action, deadline), self.member.before(each));
+            tokio::join!(remedy.measure(action, deadline), self.member.before(action, each));
         let (own, mut preconditions) = measured?;
         let witness = member.merged(&own);
         if let Some(file) = remedy.undo_file() {

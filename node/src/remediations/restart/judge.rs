@@ -1,124 +1,63 @@
 //! The part of a restart that concerns the member's data and its cluster.
 //!
-//! A system's [`RestartJudge`] reads its member and names what it finds, as a [`Return`]. The rules that
-//! systems share stand here:
-//!
-//! * A member that takes part with less data than it had is harmful, because clients can read that data.
-//!   One that does not take part yet is only late.
-//! * A running member is restarted only if it would find a quorum, and nobody waits for one that cannot.
-//! * A member without its data needs a rejoin instead.
+//! The member's manager shows that another run answers. The system's
+//! [`Operations`](crate::action::operation::Operations) then show whether that run has its data.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
-use quorate_attest::shell;
 use tokio::time::Instant;
 
-use super::SIGNING_STATE;
+use crate::action::operation::Examined;
+use crate::action::restart::SIGNING_STATE;
 use crate::action::role::Roles;
 use crate::action::{
     Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, RestartJudge, Witness,
+    Precondition, PrepareRefused, Prepared, Witness,
 };
-use crate::member::wait::Wait;
+use crate::remediations::operation::await_effect;
 
-/// One reading of a restarted member, compared with the one before, and its description.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Return {
-    /// It takes part, with all that it had.
-    Complete(String),
-    /// It does not take part yet.
-    Awaited(String),
-    /// It does not take part, and waiting would not help.
-    Stuck(String),
-    /// It takes part with less data or other data, which it may still fetch.
-    Behind(String),
-    /// It takes part with less than its own disk held. New writes would soon hide that.
-    Lost(String),
-}
+/// The adapter of a system that can tell whether its member works and has its data.
+#[derive(Debug, Clone)]
+pub struct RestartJudge(Arc<dyn Adapter>);
 
-impl Return {
-    /// Compares the positions, within one history, of a member that takes part. A lower one is `fallen`.
-    pub(crate) fn at<P: Ord + fmt::Display>(
-        now: Option<P>,
-        before: Option<P>,
-        fallen: fn(String) -> Self,
-    ) -> Self {
-        let shown = |it: &Option<P>| it.as_ref().map_or("unknown".to_owned(), P::to_string);
-        let fact =
-            format!("it participates at position {}, before {}", shown(&now), shown(&before));
-        match now {
-            _ if now >= before => Self::Complete(fact),
-            Some(_) => fallen(fact),
-            None => Self::Awaited(fact),
+impl RestartJudge {
+    /// Returns the first of `adapters` that has this role.
+    pub fn among<'a>(adapters: impl IntoIterator<Item = &'a Arc<dyn Adapter>>) -> Option<Self> {
+        adapters.into_iter().find(|it| it.roles().restarts.is_some()).cloned().map(Self)
+    }
+
+    /// Measures the cluster before `action`, and says whether a restart is safe. `before` is the
+    /// witness of an earlier call.
+    ///
+    /// # Errors
+    /// The system cannot examine this action.
+    pub async fn before(
+        &self,
+        action: &Action,
+        before: Option<&Witness>,
+        deadline: Duration,
+    ) -> Result<(Witness, Vec<Precondition>), PrepareRefused> {
+        let Some(system) = self.0.roles().restarts else { return Ok(Default::default()) };
+        let Examined { witness, preflight, .. } = system.examine(action, before, deadline).await?;
+        Ok((witness, as_voted(action, preflight.preconditions)))
+    }
+
+    /// Compares the member with `before`, and waits up to `deadline` for it to catch up.
+    pub async fn after(
+        &self,
+        action: &Action,
+        before: &Witness,
+        deadline: Duration,
+    ) -> MeasuredEffect {
+        match self.0.roles().restarts {
+            Some(system) => await_effect(system, action, before, deadline).await,
+            None => MeasuredEffect::unmeasured("the system does not judge restarts"),
         }
     }
-
-    /// Returns the verdict, or pauses and returns `None` if the member is to be read again.
-    pub(crate) async fn verdict(self, after: Witness, wait: Wait) -> Option<MeasuredEffect> {
-        let (effect, difference, may_pass) = match self {
-            Self::Complete(fact) => (Effect::Effective, fact, false),
-            Self::Awaited(why) => (Effect::Ineffective, why, true),
-            Self::Stuck(why) => (Effect::Ineffective, why, false),
-            Self::Behind(why) => (Effect::Harmful, why, true),
-            Self::Lost(why) => (Effect::Harmful, why, false),
-        };
-        let goes_on = may_pass && wait.again().await;
-        (!goes_on).then_some(MeasuredEffect { effect, after, difference })
-    }
-}
-
-/// The voters of the member's cluster, and how many of the others accept no connection.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Voters {
-    pub(crate) all: usize,
-    pub(crate) silent: usize,
-}
-
-impl Voters {
-    fn have_quorum(self) -> bool {
-        self.all - self.silent > self.all / 2
-    }
-
-    /// Checks that the member would find a quorum after its restart. Either side is the fact.
-    pub(crate) fn allow_restart(self) -> Result<String, String> {
-        if self.have_quorum() {
-            return Ok(self.to_string());
-        }
-        Err(format!(
-            "{self}: after a restart it would serve nothing; start the other members, or run \
-             `quorate status` for the declare-dead command"
-        ))
-    }
-
-    /// Returns the state of a restarted member that does not take part, for the reason `why`.
-    pub(crate) fn awaited(self, why: String) -> Return {
-        if self.have_quorum() {
-            return Return::Awaited(why);
-        }
-        Return::Stuck(format!("it runs and waits for a quorum: {self}"))
-    }
-}
-
-impl fmt::Display for Voters {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} of {} voters accept no connection", self.silent, self.all)
-    }
-}
-
-/// The usual reason for [`needs_rejoin`].
-pub(crate) const LOST_DATA: &str = "has lost its data, which no restart brings back";
-
-/// Returns the failed condition of a `member` that only a rejoin brings back.
-pub(crate) fn needs_rejoin(member: impl fmt::Display, why: &str) -> Precondition {
-    let rejoin = shell::quorate("proposal create rejoin")
-        .argument(format_args!("member:{member}"))
-        .option("--reason", "data lost");
-    Precondition::check("has-data", false, format!("{member} {why}: {rejoin}"))
 }
 
 /// Returns `conditions` as they count for `action`: a vote that adopts the data accepts lost signing state.
@@ -135,7 +74,7 @@ fn as_voted(action: &Action, mut conditions: Vec<Precondition>) -> Vec<Precondit
 #[derive(Debug)]
 pub(crate) struct JudgedRestart {
     pub(crate) restarter: Arc<dyn Adapter>,
-    pub(crate) judge: Arc<dyn RestartJudge>,
+    pub(crate) judge: RestartJudge,
 }
 
 /// The minimum time for verification, even if the stability window has used up the deadline.
@@ -168,22 +107,28 @@ impl Adapter for JudgedRestart {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let (prepared, (witness, preconditions)) = tokio::join!(
+        let (prepared, examined) = tokio::join!(
             self.restarter.prepare(action, plan, deadline),
-            self.judge.before(deadline)
+            self.judge.before(action, None, deadline)
         );
-        let mut prepared = prepared?;
+        let (mut prepared, (witness, preconditions)) = (prepared?, examined?);
         prepared.witness = witness.merged(&prepared.witness);
-        prepared.preconditions.extend(as_voted(action, preconditions));
+        prepared.preconditions.extend(preconditions);
         Ok(prepared)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let (began, (_, preconditions)) = (Instant::now(), self.judge.before(RECHECK).await);
-        if let Err(why) = Precondition::require(&as_voted(&prepared.action, preconditions)) {
+        let (began, Prepared { action, witness, .. }) = (Instant::now(), prepared);
+        let now = self.judge.before(action, Some(witness), RECHECK).await;
+        let now = now.map_err(|why| why.to_string());
+        if let Err(why) = now.and_then(|(_, all)| Precondition::require(&all)) {
             return Execution::refused(why);
         }
-        self.judge.before_stop(order).await;
+        if let Some(system) = self.judge.0.roles().restarts
+            && let Err(why) = system.perform(action, witness, &order.step()).await
+        {
+            return why.into();
+        }
         match order.after_checks(began.elapsed().saturating_sub(RECHECK)) {
             Ok(rest) => self.restarter.execute(prepared, &rest).await,
             Err(refusal) => refusal,
@@ -197,7 +142,7 @@ impl Adapter for JudgedRestart {
             return process;
         }
         let left = deadline.saturating_sub(start.elapsed()).max(JUDGING_MIN);
-        let data = self.judge.after(&prepared.witness, left).await;
+        let data = self.judge.after(&prepared.action, &prepared.witness, left).await;
         let parts = [data.difference, process.difference].into_iter().filter(|it| !it.is_empty());
         MeasuredEffect {
             effect: data.effect,

@@ -39,9 +39,6 @@ use crate::member::status::{Status, UNNAMED};
 use crate::member::wait::Wait;
 use crate::probe::Probe;
 
-/// The name of the condition that a validator remembers what it has signed.
-pub(crate) const SIGNING_STATE: &str = "signing-state";
-
 /// The time limit of one probe before the stop and after the start. A hung member must not use up the deadline.
 const ANSWER: Duration = Duration::from_secs(3);
 /// The shortest pause between two looks within the stability window.

@@ -42,7 +42,7 @@ use crate::action::chain::{OtherState, Others};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameters, Plan, PrepareRefused, Prepared, RestartJudge, Witness,
+    Parameters, Plan, PrepareRefused, Prepared, Witness,
 };
 use crate::member::site::Site;
 use crate::observe::agent_state::AgentState;
@@ -211,7 +211,13 @@ impl Adapter for CometAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), reader: Some(self), chain: Some(self), ..Roles::default() }
+        Roles {
+            cluster: Some(self),
+            restarts: Some(self),
+            reader: Some(self),
+            chain: Some(self),
+            ..Roles::default()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -245,9 +251,5 @@ impl Adapter for CometAdapter {
 impl ClusterView for CometAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         within(deadline, self.rpc.status()).await.ok().map(|status| status.height)
-    }
-
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        Some(Arc::new(self.clone()))
     }
 }

@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 
 use super::settings::Settings;
 use crate::action::Precondition;
+use crate::action::restart::SIGNING_STATE;
 use crate::observe::agent_state::AgentState;
-use crate::remediations::restart::SIGNING_STATE;
 
 const STATE_FILE: &str = "data/priv_validator_state.json";
 

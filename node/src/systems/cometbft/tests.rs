@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::reading::Reading;
+use quorate_attest::remediation::Kind;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -21,12 +22,14 @@ use super::evidence::extract;
 use super::settings::{Settings, Timeouts};
 use super::{CometAdapter, CometBft};
 use crate::action::chain::{Chain as _, ChainState, Other, OtherState, Others, ValidatorName};
-use crate::action::{MemberReader as _, Permits, RestartJudge as _};
+use crate::action::operation::Operations as _;
+use crate::action::{Action, MemberReader as _, Permits};
 use crate::host::GateConfig;
 use crate::member::site::Site;
 use crate::observe::guarded::GuardedSystems;
 use crate::probe::ProbeConfig;
 use crate::remediations::ban::evidence::chain::Protocol as _;
+use crate::remediations::operation::await_effect;
 use crate::remediations::table::Table;
 
 const SOON: Duration = Duration::from_secs(30);
@@ -298,7 +301,9 @@ async fn a_node_that_catches_up_lags_or_does_not_vote_does_not_participate() {
 async fn a_restart_is_judged_by_the_chain() {
     let [recorded, _] = recordings();
     let stage = Stage::new(&recorded, "stall_ms = 1").await;
-    let (before, _) = stage.adapter.before(SOON).await;
+    let restart =
+        Action { kind: Kind::Restart, target: "member:n1".parse().unwrap(), params: Vec::new() };
+    let before = stage.adapter.examine(&restart, None, SOON).await.unwrap().witness;
     stage.later().await;
     let idle = &recorded["consensus_state, idle"];
     for (pointer, value, effect, expected) in [
@@ -311,7 +316,7 @@ async fn a_restart_is_judged_by_the_chain() {
             it.clone_from(&recorded);
             *it.pointer_mut(pointer).unwrap() = value;
         });
-        let verdict = stage.adapter.after(&before, Duration::ZERO).await;
+        let verdict = await_effect(&stage.adapter, &restart, &before, Duration::ZERO).await;
         assert!(verdict.effect == effect && verdict.difference.contains(expected), "{verdict:?}");
     }
 
@@ -324,7 +329,7 @@ async fn a_restart_is_judged_by_the_chain() {
                 state["height_vote_set"][0]["prevotes"][3] = "nil-Vote".into();
             }
         });
-        let verdict = stage.adapter.after(&before, SOON).await;
+        let verdict = await_effect(&stage.adapter, &restart, &before, SOON).await;
         assert!(verdict.effect == effect && verdict.difference.contains("stalled"), "{verdict:?}");
     }
 }

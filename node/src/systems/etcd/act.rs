@@ -1,9 +1,8 @@
-//! Parses an etcd action's parameters.
+//! Parses the parameters of an etcd declaration.
 
 use std::collections::BTreeMap;
 
 use quorate_attest::preflight::{AcceptedLoss, Loss};
-use quorate_attest::remediation::Kind;
 
 use crate::action::{Action, PrepareRefused};
 
@@ -15,48 +14,7 @@ const RESTORE: &str = "restore";
 pub(super) const BUMP: &str = "bump-revision";
 pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Act {
-    /// `declare-dead`.
-    Declare,
-    /// `add-member`: its name, and `param peer-url`.
-    Add { name: String, peer_url: String },
-    /// `remove-member`: its name, and `param peer-url` for a member that never started.
-    Remove { name: String, peer_url: Option<String> },
-    /// `transfer-leader`: to whom.
-    Lead { name: String },
-}
-
-impl Act {
-    /// The kinds it can be.
-    pub(super) const KINDS: [Kind; 4] =
-        [Kind::DeclareDead, Kind::AddMember, Kind::RemoveMember, Kind::TransferLeader];
-
-    pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
-        if action.kind == Kind::DeclareDead {
-            return check_declaration(action).map(|()| Self::Declare);
-        }
-        if !Self::KINDS.contains(&action.kind) {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
-        let name = action.target.as_str().strip_prefix("member:");
-        let name = name.ok_or_else(|| action.refuse_target("expected member:<name>"))?.to_owned();
-        if action.kind == Kind::AddMember {
-            let peer_url = action.required("peer-url")?.to_owned();
-            if !peer_url.starts_with("http://") && !peer_url.starts_with("https://") {
-                return Err(action.refuse_param("peer-url", "expected http(s)://host:port"));
-            }
-            return Ok(Self::Add { name, peer_url });
-        }
-        Ok(if action.kind == Kind::RemoveMember {
-            Self::Remove { name, peer_url: action.param("peer-url").map(str::to_owned) }
-        } else {
-            Self::Lead { name }
-        })
-    }
-}
-
-fn check_declaration(action: &Action) -> Result<(), PrepareRefused> {
+pub(super) fn check_declaration(action: &Action) -> Result<(), PrepareRefused> {
     let method = action.required("method")?;
     if restores(action) {
         crate::remediations::data::required_backup(action)?;

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
 use quorate_proto::foreign::etcd::Member;
 
 use super::client::Client;
@@ -135,34 +134,20 @@ pub(super) fn term_of(witness: &Witness) -> Option<u64> {
     number(witness, TERM)
 }
 
-/// Compares what is held now with what was held before, at the witness's revision.
+/// Describes what is lost of the keys that were held at the witness's revision.
 ///
-/// # Errors
-/// The effect that a loss, or a doubt, amounts to, and what it is.
-pub(super) fn nothing_is_lost(before: &Witness, now: &MemberState) -> Result<(), (Effect, String)> {
-    let doubt = |why: String| Err((Effect::Inconclusive, why));
-    let Some(was) = KeyspaceSummary::of_witness(before) else {
-        return doubt("the witness cannot be read".to_owned());
-    };
+/// A compaction may leave nothing to compare. That is no loss, because no change of members causes one.
+pub(super) fn loss(before: &Witness, now: &MemberState) -> Option<String> {
+    let was = KeyspaceSummary::of_witness(before)?;
     if now.revision < was.revision {
-        let lost = format!("revision {} before, {} now", was.revision, now.revision);
-        return Err((Effect::Harmful, lost));
+        return Some(format!("revision {} before, {} now", was.revision, now.revision));
     }
-    let Some(held) = now.held else {
-        return doubt(format!("revision {} cannot be read", was.revision));
-    };
+    let held = now.held?;
     if held.keys < was.keys {
         let (keys, left) = (was.keys, held.keys);
-        let lost = format!("{keys} keys at revision {}, {left} of them now", was.revision);
-        return Err((Effect::Harmful, lost));
+        return Some(format!("{keys} keys at revision {}, {left} of them now", was.revision));
     }
-    let Some(((then, _), (now, _))) = was.hash.zip(held.hash).filter(|(was, now)| was.1 == now.1)
-    else {
-        return doubt("there are no hashes of equal compactions to compare".to_owned());
-    };
-    if (held.keys, now) != (was.keys, then) {
-        let lost = format!("the keys of revision {} hash to {now}, before to {then}", was.revision);
-        return Err((Effect::Harmful, lost));
-    }
-    Ok(())
+    let ((then, _), (now, _)) = was.hash.zip(held.hash).filter(|(was, now)| was.1 == now.1)?;
+    ((held.keys, now) != (was.keys, then))
+        .then(|| format!("the keys of revision {} hash to {now}, before to {then}", was.revision))
 }

@@ -5,44 +5,63 @@
 //! removed, because etcd allows only one. A removal is checked against the members that answer now
 //! (`quorum-floor`), not against what etcd would allow.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use async_trait::async_trait;
+use quorate_attest::remediation::Kind;
 use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
 use super::client::CallFailed;
-use super::measure::{MemberState, nothing_is_lost, revision_of, term_of};
-use super::roster::{ASK, POLL, Roster};
+use super::measure::{MemberState, loss, revision_of, term_of};
+use super::roster::{ASK, Roster};
 use super::{EtcdAdapter, Liveness};
-use crate::action::{
-    Execution, Interruption, Measure, MeasuredEffect, Order, Precondition, PrepareRefused,
-    Prepared, Witness,
-};
-use crate::member::wait::Wait;
+use crate::action::operation::{Comparison, Examined, Found, Operations, OwnActions, Undo, Watch};
+use crate::action::step::{Done, Step, StepError};
+use crate::action::{Action, Measure, Precondition, PrepareRefused, Witness};
 
 /// The witness's name for the id of the member that is to be removed.
 const REMOVES: &str = "removes";
 
-type Preparation = Result<(Witness, Vec<Precondition>), PrepareRefused>;
-
-fn has_leader(measured: &MemberState) -> Precondition {
-    Precondition::check("has-leader", measured.leader != 0, format!("leader {:x}", measured.leader))
+/// What an action asks for the member that it names.
+enum Change<'a> {
+    /// `add-member` at this peer URL.
+    Add(&'a str),
+    /// `remove-member`, with the peer URL of a member that never started.
+    Remove(Option<&'a str>),
+    /// `transfer-leader`.
+    Lead,
 }
 
-/// Converts the failure of a mutating call to an execution result.
-fn failed(failed: &CallFailed) -> Execution {
-    let answer = match failed {
-        CallFailed::Silent { .. } => Answer::Unknown,
-        CallFailed::Answered { .. } | CallFailed::LoginPending(_) => Answer::Failed,
-    };
-    Execution::new(answer, failed.to_string())
+/// Returns the member that `action` names, and the change.
+fn parse(action: &Action) -> Result<(&str, Change<'_>), PrepareRefused> {
+    let name = action.target.as_str().strip_prefix("member:");
+    let name = name.ok_or_else(|| action.refuse_target("expected member:<name>"))?;
+    if action.kind == Kind::RemoveMember {
+        return Ok((name, Change::Remove(action.param("peer-url"))));
+    }
+    if action.kind == Kind::TransferLeader {
+        return Ok((name, Change::Lead));
+    }
+    if action.kind != Kind::AddMember {
+        return Err(PrepareRefused::KindUnknown { kind: action.kind });
+    }
+    let peer_url = action.required("peer-url")?;
+    if !peer_url.starts_with("http://") && !peer_url.starts_with("https://") {
+        return Err(action.refuse_param("peer-url", "expected http(s)://host:port"));
+    }
+    Ok((name, Change::Add(peer_url)))
 }
 
-/// Returns a refusal for the first precondition that no longer holds.
-fn unmet(ready: Preparation) -> Option<Execution> {
-    let conditions = ready.map(|(_, conditions)| conditions).map_err(|why| why.to_string());
-    conditions.and_then(|all| Precondition::require(&all)).err().map(Execution::refused)
+/// Converts the failure of a call that changes something.
+fn failed(failed: &CallFailed) -> StepError {
+    match failed {
+        CallFailed::Silent { .. } => StepError::Unknown(failed.to_string()),
+        CallFailed::Answered { .. } | CallFailed::LoginPending(_) => {
+            StepError::Failed(failed.to_string())
+        }
+    }
 }
 
 /// Finds the member to remove: the one at `peer_url` or of that name, or else a learner that never
@@ -71,294 +90,215 @@ pub(super) fn other_learner(learner: &Member) -> String {
     )
 }
 
-impl EtcdAdapter {
-    fn roster(&self) -> Roster<'_> {
-        Roster { etcd: self, contacts: vec![self.own.clone()] }
-    }
-
-    async fn witnessed(&self, each: Duration) -> Result<MemberState, PrepareRefused> {
-        let measured = self.measured(None, each).await;
-        measured.map_err(PrepareRefused::no_witness)
-    }
-
-    /// How many voters know a leader, without `gone`.
-    async fn live_voters(
-        &self,
-        measured: &MemberState,
-        gone: Option<u64>,
-        each: Duration,
-    ) -> (usize, usize) {
-        let voters: Vec<String> = measured
-            .voters()
-            .filter(|member| Some(member.id) != gone)
-            .map(|member| member.name.clone())
-            .collect();
-        let answering = self.answering(&voters, each).await;
-        let live = answering.values().filter(|one| **one == Liveness::WithLeader).count();
-        (live, voters.len())
-    }
-
-    async fn quorum_floor(
-        &self,
-        measured: &MemberState,
-        gone: Option<u64>,
-        each: Duration,
-    ) -> Precondition {
-        let (live, voters) = self.live_voters(measured, gone, each).await;
-        let majority = voters / 2 + 1;
-        let fact = format!("{live} of {voters} voters live after it, a majority is {majority}");
-        Precondition::check("quorum-floor", voters > 0 && live >= majority, fact)
-    }
-
-    pub(super) async fn before_adding(
-        &self,
-        name: &str,
-        peer_url: &str,
-        each: Duration,
-    ) -> Preparation {
-        let measured = self.witnessed(each).await?;
-        let known = measured.at(peer_url).or_else(|| measured.named(name));
-        let is_fresh = known.is_none_or(|member| member.is_learner);
-        let fact = known.map_or("unknown".to_owned(), |member| format!("member {:x}", member.id));
-        let floor = self.quorum_floor(&measured, None, each).await;
-        let mut conditions =
-            vec![has_leader(&measured), Precondition::check("fresh-member", is_fresh, fact), floor];
-        let is_other =
-            |it: &&Member| it.is_learner && !it.peer_urls.iter().any(|at| at == peer_url);
-        if let Some(learner) = measured.members.iter().find(is_other) {
-            let name = if learner.name.is_empty() { name } else { &learner.name };
-            let fact = format!("{}; propose `remove-member member:{name}`", other_learner(learner));
-            conditions.push(Precondition::check("no-other-learner", false, fact));
-        }
-        Ok((measured.witness(), conditions))
-    }
-
-    /// Adds a learner, waits until it has started and caught up, and gives it its vote. A learner that
-    /// does not get that far is removed.
-    pub(super) async fn add(&self, name: &str, peer_url: &str, order: &Order) -> Execution {
-        let end = Instant::now() + order.deadline;
-        let now = match self.membership(ASK).await {
-            Ok(now) => now,
-            Err(why) => return Execution::refused(why),
-        };
-        if now.at(peer_url).is_some_and(|member| !member.is_learner && member.name == name) {
-            return Execution::new(Answer::AlreadyApplied, "it is a voter");
-        }
-        if let Some(refused) = unmet(self.before_adding(name, peer_url, ASK).await) {
-            return refused;
-        }
-        let (roster, peer_urls) = (self.roster(), [peer_url.to_owned()]);
-        let steps = async {
-            let id = roster.add_learner(&peer_urls, end).await.map_err(|it| failed(&it))?;
-            roster.promote(id, end).await.map(|()| id).map_err(|why| {
-                let why = format!(
-                    "the learner at {peer_url} was not promoted: {why}; check that URL, and start \
-                     the member within [action] execute_ms"
-                );
-                Execution::failed(why)
-            })
-        };
-        let Execution { answer, detail } = match order.unless_abandoned(steps).await {
-            Some(Ok(id)) => return Execution::applied(format!("{id:x} is a voter")),
-            Some(Err(failure)) => failure,
-            None => Execution::unknown(Interruption::Abandoned),
-        };
-        match self.remove_learner(peer_url).await {
-            Ok(()) => Execution::new(answer, format!("{detail}; no learner is left")),
-            Err(left) => Execution::failed(format!(
-                "{detail}; the learner may be left ({left}): `remove-member` removes it"
-            )),
-        }
-    }
-
-    /// Removes the learner that an `add-member` left at `peer_url`, if there is one.
-    pub(super) async fn remove_learner(&self, peer_url: &str) -> Result<(), CallFailed> {
-        self.roster().remove_learner(&[peer_url.to_owned()], Instant::now() + ASK).await
-    }
-
-    pub(super) async fn verify_added(
-        &self,
-        prepared: &Prepared,
-        name: &str,
-        peer_url: &str,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        self.verify_until(prepared, deadline, |now| match now.at(peer_url) {
+/// Checks that `now` shows the change. Either side is the fact.
+fn shows(
+    (name, change): &(&str, Change<'_>),
+    before: &Witness,
+    now: &MemberState,
+) -> Result<String, String> {
+    match change {
+        Change::Add(peer_url) => match now.at(peer_url) {
             Some(member) if member.is_learner => Err(format!("{name} is still a learner")),
-            Some(member) if member.name != name => {
+            Some(member) if member.name != *name => {
                 Err(format!("the member at {peer_url} calls itself {:?}", member.name))
             }
             Some(_) => Ok(format!("{name} is a voter")),
             None => Err(format!("no member at {peer_url}")),
-        })
-        .await
-    }
-
-    pub(super) async fn before_removing(
-        &self,
-        name: &str,
-        peer_url: Option<&str>,
-        each: Duration,
-    ) -> Preparation {
-        if name == self.member {
-            let target = format!("member:{name}");
-            let why = "its own agent cannot verify its removal; name another --executor".to_owned();
-            return Err(PrepareRefused::TargetRefused { target, why });
-        }
-        let measured = self.witnessed(each).await?;
-        let found = to_remove(&measured, name, peer_url);
-        // Refuse to remove a non-member: its absence would not be an effect of this action.
-        let fact = found.map_or_else(
-            || {
-                format!(
-                    "no member is called {name}; select an unstarted one with --param peer-url=URL"
-                )
-            },
-            |member| format!("{:x} at {}", member.id, member.peer_urls.join(",")),
-        );
-        let id = found.map(|member| member.id);
-        let floor = self.quorum_floor(&measured, id, each).await;
-        let conditions = vec![
-            has_leader(&measured),
-            Precondition::check("is-member", found.is_some(), fact),
-            floor,
-        ];
-        let removes = id.map_or(Measure::Absent, |id| Measure::Value(format!("{id:x}")));
-        Ok((measured.witness().with(REMOVES, removes), conditions))
-    }
-
-    pub(super) async fn remove(&self, name: &str, prepared: &Prepared, order: &Order) -> Execution {
-        let end = Instant::now() + order.deadline;
-        let now = match self.membership(ASK).await {
-            Ok(now) => now,
-            Err(why) => return Execution::refused(why),
-        };
-        let Some(id) = chosen(&now, &prepared.witness, name).map(|member| member.id) else {
-            // `prepare` saw the member, so it was removed since.
-            return Execution::new(Answer::AlreadyApplied, format!("{name} is no longer a member"));
-        };
-        let conditions = vec![has_leader(&now), self.quorum_floor(&now, Some(id), ASK).await];
-        if let Err(why) = Precondition::require(&conditions) {
-            return Execution::refused(why);
-        }
-        let roster = self.roster();
-        match order.unless_abandoned(roster.remove(id, end)).await {
-            Some(Ok(())) => Execution::applied(format!("{id:x} was removed")),
-            Some(Err(failure)) => failed(&failure),
-            None => Execution::unknown(format!("abandoned; {id:x} may be removed")),
-        }
-    }
-
-    pub(super) async fn verify_removed(
-        &self,
-        prepared: &Prepared,
-        name: &str,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        self.verify_until(prepared, deadline, |now| match chosen(now, &prepared.witness, name) {
+        },
+        Change::Remove(_) => match chosen(now, before, name) {
             Some(member) => Err(format!("{name} is still member {:x}", member.id)),
             None => Ok(format!("{name} is not a member")),
-        })
-        .await
+        },
+        Change::Lead => {
+            let leads = now.named(name).is_some_and(|member| member.id == now.leader);
+            let before = term_of(before).filter(|before| leads && now.term > *before);
+            before
+                .map(|before| format!("{name} leads in term {}, before it was {before}", now.term))
+                .ok_or_else(|| format!("leader {:x}, term {}", now.leader, now.term))
+        }
+    }
+}
+
+/// Returns the conditions on the new member `name` at `peer_url`.
+fn newcomer(now: &MemberState, name: &str, peer_url: &str) -> (Precondition, Option<Precondition>) {
+    let known = now.at(peer_url).or_else(|| now.named(name));
+    let is_fresh = known.is_none_or(|member| member.is_learner);
+    let fact = known.map_or("unknown".to_owned(), |member| format!("member {:x}", member.id));
+    let is_other = |it: &&Member| it.is_learner && !it.peer_urls.iter().any(|at| at == peer_url);
+    let blocked = now.members.iter().find(is_other).map(|learner| {
+        let name = if learner.name.is_empty() { name } else { &learner.name };
+        let fact = format!("{}; propose `remove-member member:{name}`", other_learner(learner));
+        Precondition::check("no-other-learner", false, fact)
+    });
+    (Precondition::check("fresh-member", is_fresh, fact), blocked)
+}
+
+/// Refuses to remove a non-member: its absence would not be an effect of this action.
+fn is_member(found: Option<&Member>, name: &str) -> Precondition {
+    let found = found.map(|member| format!("{:x} at {}", member.id, member.peer_urls.join(",")));
+    let advice = "select an unstarted one with --param peer-url=URL";
+    Precondition::of("is-member", found.ok_or(format!("no member is called {name}; {advice}")))
+}
+
+/// The primitives of the three changes.
+#[derive(Debug)]
+struct Members(EtcdAdapter);
+
+impl EtcdAdapter {
+    /// Returns the changes of members and of the leader.
+    pub(super) fn own_actions(&self) -> OwnActions {
+        let kinds = [Kind::AddMember, Kind::RemoveMember, Kind::TransferLeader];
+        OwnActions::new(Arc::new(Members(self.clone())), &kinds)
+    }
+}
+
+impl Members {
+    fn roster(&self) -> Roster<'_> {
+        Roster { etcd: &self.0, contacts: vec![self.0.own.clone()] }
     }
 
-    pub(super) async fn before_leading(&self, name: &str, each: Duration) -> Preparation {
-        let measured = self.witnessed(each).await?;
-        let voter = measured.voters().find(|member| member.name == name);
-        let is_other = voter.is_some_and(|voter| voter.id != measured.leader);
+    /// Checks that a majority of the voters without `gone` knows a leader.
+    async fn floor(&self, now: &MemberState, gone: Option<u64>, each: Duration) -> Precondition {
+        let voters = now.voters().filter(|member| Some(member.id) != gone);
+        let voters: Vec<String> = voters.map(|member| member.name.clone()).collect();
+        let answering = self.0.answering(&voters, each).await;
+        let live = answering.values().filter(|one| **one == Liveness::WithLeader).count();
+        let (voters, majority) = (voters.len(), voters.len() / 2 + 1);
+        let fact = format!("{live} of {voters} voters live after it, a majority is {majority}");
+        Precondition::check("quorum-floor", live >= majority, fact)
+    }
+
+    async fn can_lead(&self, now: &MemberState, name: &str, each: Duration) -> [Precondition; 2] {
+        let voter = now.voters().find(|member| member.name == name);
+        let is_other = voter.is_some_and(|voter| voter.id != now.leader);
         let fact = voter.map_or("no voter".to_owned(), |voter| format!("{:x}", voter.id));
-        let answering = self.answering([&name.to_owned()], each).await;
-        let state = answering.get(name).copied().unwrap_or(Liveness::Unknown);
-        let conditions = vec![
-            has_leader(&measured),
+        let state = self.0.liveness_of(name, each).await;
+        let answers = format!("{name} {}", state.text());
+        [
             Precondition::check("follows", is_other, fact),
-            Precondition::check(
-                "answers",
-                state == Liveness::WithLeader,
-                format!("{name} {}", state.text()),
-            ),
-        ];
-        Ok((measured.witness(), conditions))
+            Precondition::check("answers", state == Liveness::WithLeader, answers),
+        ]
+    }
+
+    /// Adds a learner, waits until it has started and caught up, and gives it its vote.
+    async fn add(&self, peer_url: &str, end: Instant) -> Result<Done, StepError> {
+        let (roster, peer_urls) = (self.roster(), [peer_url.to_owned()]);
+        let id = roster.add_learner(&peer_urls, end).await.map_err(|it| failed(&it))?;
+        roster.promote(id, end).await.map_err(|why| {
+            StepError::Failed(format!(
+                "the learner at {peer_url} was not promoted: {why}; check that URL, and start the \
+                 member within [action] execute_ms"
+            ))
+        })?;
+        Ok(Done::Changed(format!("{id:x} is a voter")))
     }
 
     /// Sent to the leader: no other member can hand leadership over.
-    pub(super) async fn lead(&self, name: &str, order: &Order) -> Execution {
-        let ask = ASK.min(order.deadline);
-        let now = match self.measured(None, ask).await {
-            Ok(now) => now,
-            Err(why) => return Execution::refused(why),
-        };
-        let Some(id) = now.named(name).map(|member| member.id) else {
-            return Execution::refused(format!("{name} is not a member"));
-        };
-        if now.leader == id {
-            return Execution::new(Answer::AlreadyApplied, format!("{name} leads"));
-        }
-        if let Some(refused) = unmet(self.before_leading(name, ask).await) {
-            return refused;
-        }
+    async fn lead(&self, now: &MemberState, name: &str, step: &Step) -> Result<Done, StepError> {
+        let id = now.named(name).map(|member| member.id);
+        let id = id.ok_or_else(|| StepError::Refused(format!("{name} is not a member")))?;
         let leader = now.members.iter().find(|member| member.id == now.leader);
-        let Some(client) = leader.and_then(|leader| self.client(&leader.name)) else {
-            return Execution::refused(format!(
-                "the client address of leader {:x} is unknown",
-                now.leader
-            ));
+        let client = leader.and_then(|leader| self.0.client(&leader.name)).ok_or_else(|| {
+            StepError::Refused(format!("the client address of leader {:x} is unknown", now.leader))
+        })?;
+        client.move_leader(id, step.left()).await.map_err(|it| failed(&it))?;
+        Ok(Done::Changed(format!("leadership went to {id:x}")))
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Operations for Members {
+    async fn examine(
+        &self,
+        action: &Action,
+        before: Option<&Witness>,
+        deadline: Duration,
+    ) -> Result<Examined, PrepareRefused> {
+        let (etcd, wanted) = (&self.0, parse(action)?);
+        let name = wanted.0;
+        if action.kind == Kind::RemoveMember && name == etcd.member {
+            let why = "its own agent cannot verify its removal; name another --executor";
+            return Err(action.refuse_target(why));
+        }
+        // Only a witness needs the hash of all keys. Whatever is asked, all of it stays within the deadline.
+        let (each, now) = match before {
+            Some(_) => (ASK.min(deadline), etcd.membership(ASK.min(deadline)).await),
+            None => (deadline / 3, etcd.measured(None, deadline / 3).await),
         };
-        match client.move_leader(id, order.deadline).await {
-            Ok(()) => Execution::applied(format!("leadership went to {id:x}")),
-            Err(failure) => failed(&failure),
+        let now = now.map_err(PrepareRefused::no_witness)?;
+        let mut examined = Examined::new(now.witness(), Vec::new());
+        examined.preflight.position = u64::try_from(now.revision).ok();
+        examined.already = before.and_then(|before| shows(&wanted, before, &now).ok());
+        let (all, leader) = (&mut examined.preflight.preconditions, now.leader);
+        all.push(Precondition::check("has-leader", leader != 0, format!("leader {leader:x}")));
+        match wanted.1 {
+            Change::Add(peer_url) => {
+                let (fresh, blocked) = newcomer(&now, name, peer_url);
+                all.extend([fresh, self.floor(&now, None, each).await]);
+                all.extend(blocked);
+            }
+            Change::Remove(peer_url) => {
+                let found = match before {
+                    Some(before) => chosen(&now, before, name),
+                    None => to_remove(&now, name, peer_url),
+                };
+                let id = found.map(|member| member.id);
+                all.extend([is_member(found, name), self.floor(&now, id, each).await]);
+                let removes = id.map_or(Measure::Absent, |id| Measure::Value(format!("{id:x}")));
+                examined.witness = examined.witness.with(REMOVES, removes);
+            }
+            Change::Lead => all.extend(self.can_lead(&now, name, each).await),
+        }
+        Ok(examined)
+    }
+
+    async fn perform(
+        &self,
+        action: &Action,
+        before: &Witness,
+        step: &Step,
+    ) -> Result<Done, StepError> {
+        let (name, change) = parse(action).map_err(|why| StepError::Refused(why.to_string()))?;
+        let now = self.0.membership(ASK).await.map_err(StepError::Refused)?;
+        match (change, chosen(&now, before, name).map(|member| member.id)) {
+            (Change::Add(peer_url), _) => self.add(peer_url, step.end).await,
+            (Change::Lead, _) => self.lead(&now, name, step).await,
+            (Change::Remove(_), None) => Ok(Done::Already(format!("{name} is not a member"))),
+            (Change::Remove(_), Some(id)) => {
+                self.roster().remove(id, step.end).await.map_err(|it| failed(&it))?;
+                Ok(Done::Changed(format!("{id:x} was removed")))
+            }
         }
     }
 
-    pub(super) async fn verify_leader(
-        &self,
-        prepared: &Prepared,
-        name: &str,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        let before = term_of(&prepared.witness);
-        self.verify_until(prepared, deadline, |now| {
-            let leads = now.named(name).is_some_and(|member| member.id == now.leader);
-            match before {
-                Some(before) if leads && now.term > before => {
-                    Ok(format!("{name} leads in term {}, before it was {before}", now.term))
-                }
-                Some(_) | None => Err(format!("leader {:x}, term {}", now.leader, now.term)),
+    async fn compare(&self, action: &Action, before: &Witness, _watch: &mut Watch) -> Comparison {
+        let (wanted, now) = match (parse(action), self.0.measured(revision_of(before), ASK).await) {
+            (Ok(wanted), Ok(now)) => (wanted, now),
+            (Err(why), _) => return Found::Unknown(why.to_string()).into(),
+            (_, Err(why)) => return Found::Unknown(why).into(),
+        };
+        let found = match (loss(before, &now), shows(&wanted, before, &now)) {
+            (Some(lost), _) => Found::Lost(lost),
+            (None, Err(why)) => Found::Awaited(why),
+            (None, Ok(fact)) if now.leader == 0 => {
+                Found::Unknown(format!("{fact}, but no leader is known"))
             }
-        })
-        .await
+            (None, Ok(fact)) => Found::Reached(fact),
+        };
+        found.with(now.witness())
     }
 
-    /// Measures until `judge` accepts the result and nothing is lost, or until the deadline.
-    async fn verify_until(
-        &self,
-        prepared: &Prepared,
-        deadline: Duration,
-        judge: impl Fn(&MemberState) -> Result<String, String> + Send + Sync,
-    ) -> MeasuredEffect {
-        let wait = Wait::at_most(deadline, POLL);
-        loop {
-            let verdict = match self.measured(revision_of(&prepared.witness), ASK).await {
-                Err(why) => MeasuredEffect::unmeasured(why),
-                Ok(now) => {
-                    let lost = nothing_is_lost(&prepared.witness, &now);
-                    let (effect, difference) = match (lost, judge(&now)) {
-                        (Err((Effect::Harmful, lost)), _) => (Effect::Harmful, lost),
-                        (_, Err(why)) => (Effect::Ineffective, why),
-                        (_, Ok(why)) if now.leader == 0 => {
-                            (Effect::Inconclusive, format!("{why}, but no leader is known"))
-                        }
-                        // A member that was added or removed cannot lose keys by a compaction that
-                        // happened meanwhile: a doubt about hashes is no doubt about this effect.
-                        (Ok(()) | Err(_), Ok(why)) => (Effect::Effective, why),
-                    };
-                    MeasuredEffect { effect, after: now.witness(), difference }
-                }
-            };
-            let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);
-            if settled || !wait.again().await {
-                return verdict;
-            }
-        }
+    /// Removes the learner that an `add-member` has left, if there is one.
+    async fn undo(&self, action: &Action, _what: Undo<'_>) -> Result<Done, StepError> {
+        let Ok((_, Change::Add(peer_url))) = parse(action) else {
+            return Ok(Done::Already(String::new()));
+        };
+        let (roster, peer_urls) = (self.roster(), [peer_url.to_owned()]);
+        roster.remove_learner(&peer_urls, Instant::now() + ASK).await.map_err(|left| {
+            let why = format!("the learner may be left ({left}): `remove-member` removes it");
+            StepError::Failed(why)
+        })?;
+        Ok(Done::Changed("no learner is left".to_owned()))
     }
 }

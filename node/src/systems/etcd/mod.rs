@@ -61,7 +61,7 @@ use quorate_attest::id::{AdapterName, MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use self::act::Act;
+use self::act::check_declaration;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
@@ -72,7 +72,7 @@ use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
     Parameter, Parameters, PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared,
-    RestartJudge, Snapshots, Witness,
+    Snapshots, Witness,
 };
 use crate::host::join::join_all;
 use crate::host::{GateConfig, Supervisor};
@@ -85,7 +85,7 @@ use crate::remediations::rejoin::Rejoin;
 use crate::transport::Access;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
-    kinds: &Act::KINDS,
+    kinds: &[Kind::DeclareDead, Kind::AddMember, Kind::RemoveMember, Kind::TransferLeader],
     known: &[
         Parameter::required(Kind::DeclareDead, "method", "force-new-cluster or restore"),
         Parameter::required(Kind::DeclareDead, "backup", "its digest, from `quorate data list`")
@@ -274,11 +274,17 @@ impl Adapter for EtcdAdapter {
             "after a compaction, keys are compared by count and by samples, not by hash",
             "only the newest file of the write-ahead log is checked before the survivor is stopped",
         ];
-        Description::judging("etcd", &Act::KINDS, &gaps)
+        Description::judging("etcd", PARAMETERS.kinds, &gaps)
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), reader: Some(self), rehearsal: Some(self), ..Roles::default() }
+        Roles {
+            cluster: Some(self),
+            restarts: Some(self),
+            reader: Some(self),
+            rehearsal: Some(self),
+            ..Roles::default()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -294,21 +300,14 @@ impl Adapter for EtcdAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
+        if action.kind != Kind::DeclareDead {
+            return self.own_actions().adapter().prepare(action, plan, deadline).await;
+        }
+        check_declaration(action)?;
         // Whatever is asked first and whatever next, all of it stays within the deadline.
-        let each = deadline / 3;
-        let (witness, preconditions) = match Act::of(action)? {
-            Act::Declare => {
-                let survivor = self.survivor(action, each);
-                let (witness, found) =
-                    survivor.examine(action, Occasion::Prepare, deadline).await?;
-                (witness, found.preconditions)
-            }
-            Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
-            Act::Remove { name, peer_url } => {
-                self.before_removing(&name, peer_url.as_deref(), each).await?
-            }
-            Act::Lead { name } => self.before_leading(&name, each).await?,
-        };
+        let survivor = self.survivor(action, deadline / 3);
+        let (witness, found) = survivor.examine(action, Occasion::Prepare, deadline).await?;
+        let preconditions = found.preconditions;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
@@ -318,56 +317,37 @@ impl Adapter for EtcdAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        if Act::of(action)? == Act::Declare {
-            let survivor = self.survivor(action, deadline / 3);
-            return Ok(survivor.examine(action, Occasion::Preflight, deadline).await?.1);
+        if action.kind != Kind::DeclareDead {
+            return self.own_actions().adapter().preflight(action, plan, deadline).await;
         }
-        let prepared = self.prepare(action, plan, deadline).await?;
-        let position = ClusterView::position(self, deadline).await;
-        Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
+        check_declaration(action)?;
+        let survivor = self.survivor(action, deadline / 3);
+        Ok(survivor.examine(action, Occasion::Preflight, deadline).await?.1)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let act = match Act::of(&prepared.action) {
-            Ok(act) => act,
-            Err(refused) => {
-                return Execution::refused(refused);
-            }
-        };
-        match act {
-            Act::Declare => {
-                let done = self.survivor(&prepared.action, ASK).execute(prepared, order).await;
-                self.progress.clear();
-                done
-            }
-            Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
-            Act::Remove { name, .. } => self.remove(&name, prepared, order).await,
-            Act::Lead { name } => self.lead(&name, order).await,
+        if prepared.action.kind != Kind::DeclareDead {
+            return self.own_actions().adapter().execute(prepared, order).await;
         }
+        if let Err(refused) = check_declaration(&prepared.action) {
+            return Execution::refused(refused);
+        }
+        let done = self.survivor(&prepared.action, ASK).execute(prepared, order).await;
+        self.progress.clear();
+        done
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let act = match Act::of(&prepared.action) {
-            Ok(act) => act,
-            Err(refused) => return MeasuredEffect::unmeasured(refused),
-        };
-        match act {
-            Act::Declare => self.survivor(&prepared.action, ASK).verify(prepared, deadline).await,
-            Act::Add { name, peer_url } => {
-                self.verify_added(prepared, &name, &peer_url, deadline).await
-            }
-            Act::Remove { name, .. } => self.verify_removed(prepared, &name, deadline).await,
-            Act::Lead { name } => self.verify_leader(prepared, &name, deadline).await,
+        if prepared.action.kind != Kind::DeclareDead {
+            return self.own_actions().adapter().verify(prepared, deadline).await;
         }
+        self.survivor(&prepared.action, ASK).verify(prepared, deadline).await
     }
 
     async fn clean_up(&self, prepared: &Prepared) {
         self.survivor(&prepared.action, ASK).clean_up(prepared).await;
-        if let (None, Ok(Act::Add { peer_url, .. })) =
-            (prepared.why_not(), Act::of(&prepared.action))
-            && let Err(failure) = self.remove_learner(&peer_url).await
-        {
-            tracing::warn!(%failure, %peer_url, "cannot remove the learner of an interrupted add-member");
+        if prepared.action.kind != Kind::DeclareDead {
+            self.own_actions().adapter().clean_up(prepared).await;
         }
     }
 
@@ -388,15 +368,10 @@ impl Adapter for EtcdAdapter {
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        match Act::of(&prepared.action) {
-            Ok(Act::Declare) => {
-                self.survivor(&prepared.action, ASK).roll_back(prepared, order).await
-            }
-            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
-                Execution::refused("this action has no rollback; propose a new decision")
-            }
-            Err(refused) => Execution::refused(refused),
+        if prepared.action.kind != Kind::DeclareDead {
+            return self.own_actions().adapter().rollback(prepared, order).await;
         }
+        self.survivor(&prepared.action, ASK).roll_back(prepared, order).await
     }
 
     async fn verify_rollback(
@@ -405,12 +380,10 @@ impl Adapter for EtcdAdapter {
         proposal: &ProposalId,
         deadline: Duration,
     ) -> MeasuredEffect {
-        match Act::of(&prepared.action) {
-            Ok(Act::Declare) => {
-                self.survivor(&prepared.action, ASK).verify_roll_back(prepared, proposal).await
-            }
-            Ok(_) | Err(_) => self.verify(prepared, deadline).await,
+        if prepared.action.kind != Kind::DeclareDead {
+            return self.verify(prepared, deadline).await;
         }
+        self.survivor(&prepared.action, ASK).verify_roll_back(prepared, proposal).await
     }
 }
 
@@ -476,10 +449,6 @@ impl ClusterView for EtcdAdapter {
     }
 
     fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
         Some(Arc::new(self.clone()))
     }
 

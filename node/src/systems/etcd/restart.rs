@@ -9,11 +9,10 @@ use tokio::task::JoinSet;
 use super::client::{CallFailed, Contact};
 use super::measure::{MemberState, revision_of};
 use super::{EtcdAdapter, Liveness};
-use crate::action::{MeasuredEffect, Precondition, RestartJudge, Witness};
-use crate::member::wait::Wait;
-use crate::remediations::restart::judge::{LOST_DATA, Return, Voters, needs_rejoin};
+use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
+use crate::action::restart::{LOST_DATA, Voters, needs_rejoin};
+use crate::action::{Action, Precondition, PrepareRefused, Witness};
 
-const POLL: Duration = Duration::from_millis(200);
 const ASK: Duration = Duration::from_secs(1);
 
 impl EtcdAdapter {
@@ -54,8 +53,13 @@ impl EtcdAdapter {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl RestartJudge for EtcdAdapter {
-    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
+impl Operations for EtcdAdapter {
+    async fn examine(
+        &self,
+        _action: &Action,
+        _before: Option<&Witness>,
+        deadline: Duration,
+    ) -> Result<Examined, PrepareRefused> {
         let each = ASK.min(deadline);
         let (own, voters, lost, removal) = tokio::join!(
             self.own.has_leader(each),
@@ -75,21 +79,18 @@ impl RestartJudge for EtcdAdapter {
         let removed = removal.map(|why| {
             Precondition::check("is-member", false, format!("{}; {}", why.detail, why.cure))
         });
-        (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).chain(removed).collect())
+        let conditions = [rejoins].into_iter().chain(lost).chain(removed).collect();
+        Ok(Examined::new(witness.unwrap_or_default(), conditions))
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
-        let (wait, was) = (Wait::at_most(deadline, POLL), revision_of(before));
-        loop {
-            let (found, after) = match self.membership(ASK).await {
-                Ok(now) => (Return::at(Some(now.revision), was, Return::Lost), now.witness()),
-                Err(why) => {
-                    let why = format!("it runs and serves no clients: {why}");
-                    (self.count_voters(ASK).await.awaited(why), Witness::default())
-                }
-            };
-            if let Some(verdict) = found.verdict(after, wait).await {
-                return verdict;
+    async fn compare(&self, _action: &Action, before: &Witness, _watch: &mut Watch) -> Comparison {
+        match self.membership(ASK).await {
+            Ok(now) => {
+                Found::at(Some(now.revision), revision_of(before), Found::Lost).with(now.witness())
+            }
+            Err(why) => {
+                let why = format!("it runs and serves no clients: {why}");
+                self.count_voters(ASK).await.awaited(why).into()
             }
         }
     }

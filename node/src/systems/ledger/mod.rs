@@ -45,7 +45,7 @@ use self::replica::{COMPARED_MAX, Comparison};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Interruption, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge,
+    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared,
 };
 use crate::host::GateConfig;
 use crate::member::footprint::Footprint;
@@ -341,7 +341,7 @@ impl Adapter for LedgerAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), reader: Some(self), ..Roles::default() }
+        Roles { cluster: Some(self), restarts: Some(self), reader: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -453,10 +453,6 @@ impl ClusterView for LedgerAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         let says = self.own_status(deadline).await.ok()?;
         (says.is_member() && says.emptied().is_none()).then(|| says.position())
-    }
-
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        Some(Arc::new(self.clone()))
     }
 
     fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {

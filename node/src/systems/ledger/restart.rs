@@ -9,35 +9,41 @@ use quorate_attest::reading::{Reading, Role};
 use quorate_attest::shell;
 use quorate_platform::blocking;
 
+use super::LedgerAdapter;
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
-use super::{LedgerAdapter, POLL};
-use crate::action::{MeasuredEffect, Precondition, RestartJudge, Unsaved, Witness};
-use crate::member::wait::Wait;
+use crate::action::operation::{self, Examined, Found, Operations, Watch};
+use crate::action::{Action, PrepareRefused, Unsaved, Witness};
 use crate::reading::MemberMemory;
-use crate::remediations::restart::judge::Return;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl RestartJudge for LedgerAdapter {
-    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
-        (self.ask(deadline).await.witness(), Vec::new())
+impl Operations for LedgerAdapter {
+    async fn examine(
+        &self,
+        _action: &Action,
+        _before: Option<&Witness>,
+        deadline: Duration,
+    ) -> Result<Examined, PrepareRefused> {
+        Ok(Examined::new(self.ask(deadline).await.witness(), Vec::new()))
     }
 
-    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
-        let wait = Wait::at_most(self.verify.min(deadline), POLL);
-        let mut comparison = Comparison::new(self.caller);
-        loop {
-            let now = self.ask(deadline).await;
-            let found = match self.came_back(before, &now, &mut comparison).await {
-                Ok(()) => Return::Complete("it holds the cluster's data".to_owned()),
-                Err(Mismatch::Differs(why)) => Return::Behind(why),
-                Err(Mismatch::Unsettled(why)) => Return::Awaited(why),
-            };
-            if let Some(verdict) = found.verdict(now.witness(), wait).await {
-                return verdict;
-            }
-        }
+    async fn compare(
+        &self,
+        _action: &Action,
+        before: &Witness,
+        watch: &mut Watch,
+    ) -> operation::Comparison {
+        watch.patience = self.verify;
+        let mut comparison = watch.recall().unwrap_or_else(|| Comparison::new(self.caller));
+        let now = self.ask(watch.deadline).await;
+        let found = match self.came_back(before, &now, &mut comparison).await {
+            Ok(()) => Found::Reached("it holds the cluster's data".to_owned()),
+            Err(Mismatch::Differs(why)) => Found::Behind(why),
+            Err(Mismatch::Unsettled(why)) => Found::Awaited(why),
+        };
+        watch.keep(comparison);
+        found.with(now.witness())
     }
 }
 

@@ -27,7 +27,7 @@ use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, DiskOpener as _, Execution, Measure, MeasuredEffect,
     MemberReader as _, Observation, Order, Parameter, Parameters, PermitOffers, Plan, Preflight,
-    PrepareRefused, Prepared, RestartJudge, Witness,
+    PrepareRefused, Prepared, Witness,
 };
 use crate::host::GateConfig;
 use crate::host::confirmations::Check;
@@ -209,6 +209,7 @@ impl Adapter for FileAdapter {
     fn roles(&self) -> Roles<'_> {
         Roles {
             cluster: Some(self),
+            restarts: Some(self),
             reader: Some(self),
             starts: Some(self),
             rehearsal: Some(self),
@@ -305,10 +306,6 @@ impl Adapter for FileAdapter {
 impl ClusterView for FileAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.read_running(deadline).await.ok()?.position
-    }
-
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        Some(Arc::new(self.clone()))
     }
 
     fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {

@@ -8,11 +8,12 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 
 use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
-use crate::action::{MeasuredEffect, Order, Precondition, RestartJudge, Witness};
+use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
+use crate::action::restart::{LOST_DATA, Voters, needs_rejoin};
+use crate::action::step::{Done, Step, StepError};
+use crate::action::{Action, Precondition, PrepareRefused, Witness};
 use crate::host::join::join_all;
-use crate::member::wait::Wait;
 use crate::probe::Presence;
-use crate::remediations::restart::judge::{LOST_DATA, Return, Voters, needs_rejoin};
 
 const LOOK: Duration = Duration::from_secs(1);
 
@@ -109,7 +110,7 @@ impl FileAdapter {
         Voters { all: found.len() + 1, silent }
     }
 
-    async fn awaited(&self, why: String) -> Return {
+    async fn awaited(&self, why: String) -> Found {
         self.count_voters().await.awaited(format!("it runs, but {why}"))
     }
 
@@ -141,8 +142,13 @@ impl FileAdapter {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl RestartJudge for FileAdapter {
-    async fn before(&self, _deadline: Duration) -> (Witness, Vec<Precondition>) {
+impl Operations for FileAdapter {
+    async fn examine(
+        &self,
+        _action: &Action,
+        _before: Option<&Witness>,
+        _deadline: Duration,
+    ) -> Result<Examined, PrepareRefused> {
         if self.is_restarting() {
             // The locks of a reading would look like a member that has not stopped.
             drop(self.disk.take(PATIENCE).await);
@@ -151,38 +157,34 @@ impl RestartJudge for FileAdapter {
         let has_data = self.has_data().await != Ok(false);
         let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
         conditions.extend(self.lacks_data(has_data).await);
-        (witness_of(&last), conditions)
+        Ok(Examined::new(witness_of(&last), conditions))
     }
 
-    async fn before_stop(&self, order: &Order) {
-        let Some(script) = &self.here.file.before_restart else { return };
-        if self.agent.is_member_down() {
-            return;
-        }
-        let (program, never) = (self.here.program(script, &self.values()), Default::default());
-        let ended = program.run(Some(&order.proposal), order.deadline / 4, &never).await;
-        if let Err(why) = script.success(ended) {
-            tracing::warn!(why, "the member is restarted all the same");
-        }
-    }
-
-    async fn after(&self, before: &Witness, deadline: Duration) -> MeasuredEffect {
-        let (wait, was) = (Wait::at_most(deadline, AGAIN), data_in(before));
-        loop {
-            let now = self.now().await;
-            let after = witness_of(now.as_ref().unwrap_or(&Default::default()));
-            let found = match now {
-                Ok(now) if now.participating == Some(true) => {
-                    let before = was.position.filter(|_| now.history == was.history);
-                    Return::at(now.position, before, Return::Behind)
-                }
-                Ok(_) => self.awaited("does not participate".to_owned()).await,
-                Err(why) => self.awaited(format!("cannot be read: {why}")).await,
-            };
-            if let Some(verdict) = found.verdict(after, wait).await {
-                return verdict;
+    async fn perform(&self, _: &Action, _: &Witness, step: &Step) -> Result<Done, StepError> {
+        let script = self.here.file.before_restart.as_ref();
+        if let Some(script) = script.filter(|_| !self.agent.is_member_down()) {
+            let (program, never) = (self.here.program(script, &self.values()), Default::default());
+            let ended = program.run(Some(&step.tag), step.left() / 4, &never).await;
+            if let Err(why) = script.success(ended) {
+                tracing::warn!(why, "the member is restarted all the same");
             }
         }
+        Ok(Done::Changed(String::new()))
+    }
+
+    async fn compare(&self, _action: &Action, before: &Witness, watch: &mut Watch) -> Comparison {
+        watch.pause = AGAIN;
+        let (was, now) = (data_in(before), self.now().await);
+        let after = witness_of(now.as_ref().unwrap_or(&Default::default()));
+        let found = match now {
+            Ok(now) if now.participating == Some(true) => {
+                let before = was.position.filter(|_| now.history == was.history);
+                Found::at(now.position, before, Found::Behind)
+            }
+            Ok(_) => self.awaited("does not participate".to_owned()).await,
+            Err(why) => self.awaited(format!("cannot be read: {why}")).await,
+        };
+        found.with(after)
     }
 }
 

@@ -321,17 +321,11 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     assert_eq!(refusal.check, "restart-keeps-data");
     assert!(refusal.cure.contains("rejoin member:n1"), "{refusal:?}");
 
-    let judge = adapters
-        .of(Kind::AddMember)
-        .expect("a ledger")
-        .roles()
-        .cluster
-        .expect("its cluster")
-        .restart_judge()
-        .expect("a judge");
-    assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Effective);
+    let ledger = adapters.of(Kind::AddMember).expect("a ledger");
+    let judge = quorate_node::adapters::RestartJudge::among([&ledger]).expect("a judge");
+    assert_eq!(judge.after(&before.action, &before.witness, SOON).await.effect, Effect::Effective);
     dead.world.lock().await.empty(1);
-    assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Harmful);
+    assert_eq!(judge.after(&before.action, &before.witness, SOON).await.effect, Effect::Harmful);
 }
 
 #[tokio::test]
