@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
+use tokio::time::Instant;
 
 use super::step::{Done, Step, StepError};
 use super::{Action, Precondition, Preflight, PrepareRefused, Witness};
@@ -110,6 +111,8 @@ pub enum Undo<'a> {
 /// A series of comparisons with one witness.
 #[derive(Debug)]
 pub struct Watch {
+    /// The time of the first comparison.
+    pub began: Instant,
     /// The time for the whole series.
     pub deadline: Duration,
     /// The time from the first comparison within which the change should show. It begins as the
@@ -124,7 +127,7 @@ impl Watch {
     /// Begins a series.
     #[must_use]
     pub fn new(deadline: Duration) -> Self {
-        Self { deadline, patience: deadline, pause: PAUSE, note: None }
+        Self { began: Instant::now(), deadline, patience: deadline, pause: PAUSE, note: None }
     }
 
     /// Keeps `note` for the next comparison.

@@ -31,7 +31,7 @@ use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::failover::PowerProofs;
 use crate::remediations::rejoin::ReadmitAdapter;
-use crate::remediations::restart::judge::{JudgedRestart, RestartJudge};
+use crate::remediations::restart::judge::RestartJudge;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -304,8 +304,7 @@ impl Adapters {
         let executing = self.by_kind.values().map(|listed| &listed.adapter);
         let judge = RestartJudge::among(executing.chain(&self.guarded.adapters));
         if let (Some(judge), Some(listed)) = (judge, self.by_kind.get_mut(&Kind::Restart)) {
-            let restarter = Arc::clone(&listed.adapter);
-            listed.adapter = Arc::new(JudgedRestart { restarter, judge });
+            listed.adapter = judge.around(Arc::clone(&listed.adapter));
         }
         self
     }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::remediation::Kind;
 
 use super::agent_state::AgentState;
 
@@ -31,6 +32,18 @@ pub(crate) fn is_only_member(log: &History, cluster: &ClusterId, member: &Member
 }
 
 impl AgentState {
+    /// Returns whether `cluster` has had a first start or a recovery.
+    pub(crate) fn cluster_has_run(&self, cluster: &ClusterId) -> Option<bool> {
+        Some(self.view().history()?.has_run(cluster))
+    }
+
+    /// Returns the kind of the decision in the slot of `cluster`, if this agent executes it.
+    pub(crate) fn executed_kind(&self, cluster: &ClusterId) -> Option<Kind> {
+        let view = self.view();
+        let slot = view.history()?.cluster(cluster)?.slot()?;
+        slot.executors.contains(&self.readings()?.name).then_some(slot.kind)
+    }
+
     /// Returns the members of `cluster`, the dead ones included.
     pub(crate) fn addresses(&self, cluster: &ClusterId) -> Option<Addresses> {
         Some(addresses(self.view().history()?.charter(), cluster))

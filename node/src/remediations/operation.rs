@@ -34,7 +34,7 @@ pub(crate) async fn await_effect(
     before: &Witness,
     deadline: Duration,
 ) -> MeasuredEffect {
-    let (began, mut watch) = (Instant::now(), Watch::new(deadline));
+    let mut watch = Watch::new(deadline);
     loop {
         let Comparison { found, after } = system.compare(action, before, &mut watch).await;
         let (effect, difference, may_pass) = match found {
@@ -45,7 +45,7 @@ pub(crate) async fn await_effect(
             Found::Lost(why) => (Effect::Harmful, why, false),
             Found::Unknown(why) => (Effect::Inconclusive, why, true),
         };
-        let wait = Wait::until(began + watch.patience.min(deadline), watch.pause);
+        let wait = Wait::until(watch.began + watch.patience.min(deadline), watch.pause);
         if !may_pass || !wait.again().await {
             return MeasuredEffect { effect, after, difference };
         }

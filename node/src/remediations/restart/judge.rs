@@ -30,6 +30,12 @@ impl RestartJudge {
         adapters.into_iter().find(|it| it.roles().restarts.is_some()).cloned().map(Self)
     }
 
+    /// Returns `restarter` with this system's checks before and after each restart.
+    #[must_use]
+    pub fn around(self, restarter: Arc<dyn Adapter>) -> Arc<dyn Adapter> {
+        Arc::new(JudgedRestart { restarter, judge: self })
+    }
+
     /// Measures the cluster before `action`, and says whether a restart is safe. `before` is the
     /// witness of an earlier call.
     ///
@@ -72,9 +78,9 @@ fn as_voted(action: &Action, mut conditions: Vec<Precondition>) -> Vec<Precondit
 
 /// An adapter that restarts the member, combined with its cluster's verifier.
 #[derive(Debug)]
-pub(crate) struct JudgedRestart {
-    pub(crate) restarter: Arc<dyn Adapter>,
-    pub(crate) judge: RestartJudge,
+struct JudgedRestart {
+    restarter: Arc<dyn Adapter>,
+    judge: RestartJudge,
 }
 
 /// The minimum time for verification, even if the stability window has used up the deadline.

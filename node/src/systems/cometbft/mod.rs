@@ -39,11 +39,9 @@ use self::settings::Timeouts;
 use self::signing::SigningState;
 use self::snapshot::Seen;
 use crate::action::chain::{OtherState, Others};
-use crate::action::role::{ClusterView, Roles};
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameters, Plan, PrepareRefused, Prepared, Witness,
-};
+use crate::action::role::ClusterView;
+use crate::action::system::System;
+use crate::action::{Action, Adapter, Measure, Observation, Parameters, Witness};
 use crate::member::site::Site;
 use crate::observe::agent_state::AgentState;
 use crate::observe::peers::Peers;
@@ -58,7 +56,6 @@ const CHAIN: &str = "chain-id";
 const HEIGHT: &str = "height";
 const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
-const NO_ACTION: &str = "[adapter.cometbft] executes no action";
 
 /// The table `[adapter.cometbft]`.
 #[derive(Debug, Deserialize)]
@@ -84,7 +81,16 @@ struct NodeConfig {
 }
 
 fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    Ok(Arc::new(CometAdapter::new(site, table)?))
+    let node = Arc::new(CometAdapter::new(site, table)?);
+    let system = System {
+        name: profile::NAME,
+        reader: Some(node.clone()),
+        cluster: Some(node.clone()),
+        chain: Some(node.clone()),
+        restarts: Some(node),
+        ..System::default()
+    };
+    Ok(system.adapter())
 }
 
 /// Cheap to clone; the clones share what they have seen.
@@ -205,50 +211,11 @@ fn measure(value: Option<impl ToString>) -> Measure {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for CometAdapter {
-    fn describe(&self) -> Description {
-        Description::judging(profile::NAME, &[], &[])
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles {
-            cluster: Some(self),
-            restarts: Some(self),
-            reader: Some(self),
-            chain: Some(self),
-            ..Roles::default()
-        }
-    }
-
-    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.witness(deadline).await)
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        _deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        Err(PrepareRefused::KindUnknown { kind: action.kind })
-    }
-
-    async fn execute(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused(NO_ACTION)
-    }
-
-    async fn verify(&self, _prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
-        MeasuredEffect::unmeasured(NO_ACTION)
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused(NO_ACTION)
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
 impl ClusterView for CometAdapter {
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
+        Some(Observation::of(&self.witness(deadline).await))
+    }
+
     async fn position(&self, deadline: Duration) -> Option<u64> {
         within(deadline, self.rpc.status()).await.ok().map(|status| status.height)
     }

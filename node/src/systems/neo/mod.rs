@@ -3,7 +3,7 @@
 //! * `force-view-change` (target `member:<validator>`, parameter `height`): no RPC forces a view
 //!   change, and this adapter never creates or signs a consensus message. A validator's own agent
 //!   restarts it, unless it has committed. `diagnosis` and `stall` choose it; `restart` and `guide` act.
-//! * `restart`, as the process supervisor does it, effective only if the height grows too.
+//! * `restart`: the common one, effective only if the height grows too.
 //! * `reset-peers`: stop, move the peer store away, start; effective with peers and the network's
 //!   height.
 //!
@@ -43,13 +43,11 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_platform::file;
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
 use self::listener::Listener;
 use self::message::Key;
@@ -60,17 +58,18 @@ use self::nodes::{Node, NodeConfig, Rpc};
 use self::restart::RestartBy;
 use self::saving::Saving;
 use crate::action::chain::Others;
-use crate::action::role::{ClusterView, Detector, Roles};
+use crate::action::operation::{Comparison, Examined, Found, Operations, OwnActions, Undo, Watch};
+use crate::action::role::{ClusterView, Detector};
+use crate::action::step::{Done, Step, StepError};
+use crate::action::system::System;
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared,
+    Action, Adapter, Finding, Observation, Parameter, Parameters, PrepareRefused, Witness,
 };
 use crate::host::Supervisor;
 use crate::host::durable::ignore_missing;
 use crate::host::program::Program;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
-use crate::remediations::restart::adapter::RestartAdapter;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
@@ -177,10 +176,9 @@ pub(crate) fn build(
     };
     let keys = site.validator_keys.into_iter().flatten();
     let members = keys.filter_map(|(member, key)| Some((nodes::parse_key(key)?, member.clone())));
-    Ok(Arc::new(NeoAdapter {
+    Ok(system(NeoAdapter {
         own,
         rpc: Rpc::new(rpc),
-        process: RestartAdapter::of_process(member, supervisor.clone(), site.probe.own.clone()),
         supervisor,
         nodes: nodes.into_iter().map(|(node, _)| node).collect(),
         members: members.collect(),
@@ -202,12 +200,35 @@ pub(crate) fn build(
     }))
 }
 
+fn system(node: NeoAdapter) -> Arc<dyn Adapter> {
+    let node = Arc::new(node);
+    let actions = OwnActions {
+        no_rollback: "a restarted consensus has no rollback",
+        ..OwnActions::new(node.clone(), &[Kind::ForceViewChange, Kind::ResetPeers])
+    };
+    let system = System {
+        name: "neo",
+        gaps: &[
+            "no RPC shows a view or forces one: a view is seen only in a finished block",
+            "other nodes are known only from their messages and their agents' readings",
+            "only a validator's own agent can tell that it has not committed",
+        ],
+        reader: Some(node.clone()),
+        cluster: Some(node.clone()),
+        chain: Some(node.clone()),
+        detector: Some(node.clone()),
+        restarts: Some(node),
+        procedures: vec![actions.adapter()],
+        ..System::default()
+    };
+    system.adapter()
+}
+
 #[derive(Debug)]
 struct NeoAdapter {
     /// The node beside this agent.
     own: Node,
     rpc: Rpc,
-    process: RestartAdapter,
     supervisor: Supervisor,
     nodes: Vec<Node>,
     /// The members by their validators' keys, from `[evidence]`.
@@ -252,26 +273,6 @@ impl NeoAdapter {
         let started = supervisor.start().await.map_err(|why| why.to_string())?;
         Ok(format!("started {}", started.text()))
     }
-
-    async fn act(&self, action: &Action, order: &Order) -> Execution {
-        let (began, chain) = (Instant::now(), self.survey(order.deadline).await);
-        let conditions = self.conditions(action, &chain).await.map_err(|why| why.to_string());
-        if let Err(why) = conditions.and_then(|all| Precondition::require(&all)) {
-            return Execution::refused(why);
-        }
-        let end = match order.after_checks(began.elapsed()) {
-            Ok(rest) => Instant::now() + rest.deadline,
-            Err(refusal) => return refusal,
-        };
-        // The conditions have checked that this is the action's height.
-        match chain.height().filter(|_| action.kind == Kind::ForceViewChange) {
-            Some(height) => Box::pin(self.restart_consensus(&chain, height, end)).await,
-            None => {
-                let done = self.stop_and_start(self.peer_store.as_ref()).await;
-                done.map_or_else(Execution::unknown, Execution::applied)
-            }
-        }
-    }
 }
 
 /// Moved, not deleted: an operator may look at it.
@@ -281,99 +282,69 @@ fn move_away(store: &std::path::Path) -> std::io::Result<()> {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for NeoAdapter {
-    fn describe(&self) -> Description {
-        let gaps = [
-            "no RPC shows a view or forces one: a view is seen only in a finished block",
-            "other nodes are known only from their messages and their agents' readings",
-            "only a validator's own agent can tell that it has not committed",
-        ];
-        Description::judging("neo n3", PARAMETERS.kinds, &gaps)
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles {
-            cluster: Some(self),
-            detector: Some(self),
-            reader: Some(self),
-            chain: Some(self),
-            ..self.process.roles()
-        }
-    }
-
-    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.witness(&self.survey(deadline).await))
-    }
-
-    async fn prepare(
+impl Operations for NeoAdapter {
+    async fn examine(
         &self,
         action: &Action,
-        plan: &Plan,
+        before: Option<&Witness>,
         deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let chain = self.survey(deadline).await;
-        let witness = self.witness(&chain);
-        if action.kind == Kind::Restart {
-            let prepared = self.process.prepare(action, plan, deadline).await?;
-            return Ok(Prepared { witness: witness.merged(&prepared.witness), ..prepared });
-        }
+    ) -> Result<Examined, PrepareRefused> {
         if !matches!(action.kind, Kind::ForceViewChange | Kind::ResetPeers) {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+            // A restart has no precondition here, so only its first witness is worth a survey.
+            if action.kind != Kind::Restart || before.is_some() {
+                return Ok(Examined::default());
+            }
+            return Ok(Examined::new(self.witness(&self.survey(deadline).await), Vec::new()));
         }
         let member = action.target.as_str().strip_prefix("member:");
         let node = self.nodes.iter().find(|node| Some(node.member.as_str()) == member);
-        let Some(node) = node else {
-            return Err(action.refuse_target("no such node is configured"));
-        };
+        let node = node.ok_or_else(|| action.refuse_target("no such node is configured"))?;
         if action.kind == Kind::ForceViewChange && !node.validator {
             return Err(action.refuse_target("it is not a validator"));
         }
-        let preconditions = self.conditions(action, &chain).await?;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        let chain = self.survey(deadline).await;
+        Ok(Examined::new(self.witness(&chain), self.conditions(action, &chain).await?))
     }
 
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind == Kind::Restart {
-            return self.process.execute(prepared, order).await;
+    async fn perform(&self, action: &Action, _: &Witness, step: &Step) -> Result<Done, StepError> {
+        if action.kind == Kind::Restart {
+            return Ok(Done::Already(String::new()));
         }
-        if !self.is_own(&prepared.action) {
-            return Execution::refused(format!("this agent runs beside {}", self.own_target()));
+        if !self.is_own(action) {
+            let why = format!("this agent runs beside {}", self.own_target());
+            return Err(StepError::Refused(why));
         }
-        let acting = order.within(order.deadline, self.act(&prepared.action, order));
-        acting.await.unwrap_or_else(Execution::unknown)
+        if action.kind == Kind::ResetPeers {
+            let done = self.stop_and_start(self.peer_store.as_ref()).await;
+            return done.map(Done::Changed).map_err(StepError::Unknown);
+        }
+        let height = action.parsed(HEIGHT, "it is not a height");
+        let height = height.map_err(|why| StepError::Refused(why.to_string()))?;
+        Box::pin(self.restart_consensus(height, step.end)).await
     }
 
-    async fn clean_up(&self, prepared: &Prepared) {
-        if prepared.action.kind == Kind::ForceViewChange && self.is_own(&prepared.action) {
+    async fn compare(&self, action: &Action, before: &Witness, watch: &mut Watch) -> Comparison {
+        // A change to the host need not be followed by a block.
+        if !PARAMETERS.kinds.contains(&action.kind) {
+            return Found::Reached(String::new()).into();
+        }
+        self.compare_chain(action.kind, before, watch).await
+    }
+
+    /// Resumes a process that a view change has left frozen.
+    async fn undo(&self, action: &Action, _what: Undo<'_>) -> Result<Done, StepError> {
+        if action.kind == Kind::ForceViewChange && self.is_own(action) {
             self.supervisor.thaw();
         }
-    }
-
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let start = Instant::now();
-        if prepared.action.kind == Kind::Restart {
-            let up = self.process.verify(prepared, deadline).await;
-            if up.effect != Effect::Effective {
-                return up;
-            }
-        }
-        let left = deadline.saturating_sub(start.elapsed()).max(deadline.min(ASK));
-        self.await_effect(prepared, left).await
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused("a restarted consensus has no rollback")
+        Ok(Done::Already(String::new()))
     }
 }
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl ClusterView for NeoAdapter {
-    async fn signals(&self, action: &Action, deadline: Duration) -> Option<Observation> {
-        let (mut chain, process) =
-            tokio::join!(self.probe(action, deadline), self.process.probe(action, deadline));
-        chain.signals.extend(process.signals);
-        Some(chain)
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
+        Some(Observation::of(&self.witness(&self.survey(deadline).await)))
     }
 }
 

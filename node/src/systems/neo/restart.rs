@@ -15,9 +15,9 @@ use super::consensus_log::{self, Round};
 use super::diagnosis::Diagnosis;
 use super::guide::Guide;
 use super::stall::Cure;
-use super::survey::ValidatorSurvey;
-use super::{NeoAdapter, NeoGoConfig};
-use crate::action::{Execution, Precondition};
+use super::{ASK, NeoAdapter, NeoGoConfig};
+use crate::action::Precondition;
+use crate::action::step::{Done, StepError};
 use crate::host::Running;
 use crate::host::launch::Launch;
 use crate::host::program::Program;
@@ -29,8 +29,6 @@ const ATTEMPTS: usize = 5;
 const SILENCE: Duration = Duration::from_millis(500);
 /// The time that a node gets to commit after it has started its consensus.
 const COMMIT: Duration = Duration::from_secs(5);
-/// The part of the deadline that is kept for the answer.
-const MARGIN: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(50);
 
 /// The key `restart_by`.
@@ -137,30 +135,30 @@ impl NeoAdapter {
         Ok(())
     }
 
-    async fn signal(&self, running: Running) -> Execution {
+    async fn signal(&self, running: Running) -> Result<Done, StepError> {
         let done = if self.context.is_some() {
             self.stop_and_start(None).await
         } else {
             let told = self.supervisor.tell(running, Signal::USR2);
             told.map(|()| format!("SIGUSR2 to {}", running.text())).map_err(|why| why.to_string())
         };
-        done.map_or_else(Execution::unknown, Execution::applied)
+        done.map(Done::Changed).map_err(StepError::Unknown)
     }
 
     /// Restarts the own validator in the stall after `height`, and answers before `end`.
     pub(super) async fn restart_consensus(
         &self,
-        chain: &ValidatorSurvey<'_>,
         height: u64,
         end: Instant,
-    ) -> Execution {
+    ) -> Result<Done, StepError> {
+        let chain = self.survey(ASK).await;
+        Precondition::require(&self.stalled(&chain, height)).map_err(StepError::Refused)?;
         let config = self.go_config().await;
-        let diagnosis = self.diagnose(chain, height).await;
-        let (running, by) = match self.method(&diagnosis, &config) {
-            Ok((running, RestartBy::Signal)) => return self.signal(running).await,
-            Ok(method) => method,
-            Err(why) => return Execution::refused(why),
-        };
+        let diagnosis = self.diagnose(&chain, height).await;
+        let (running, by) = self.method(&diagnosis, &config).map_err(StepError::Refused)?;
+        if by == RestartBy::Signal {
+            return self.signal(running).await;
+        }
         let target = match diagnosis.stall.cure() {
             Cure::Join { target, helpers } => {
                 diagnosis.own.is_some_and(|own| helpers.contains(&own)).then_some(target)
@@ -181,26 +179,25 @@ impl NeoAdapter {
                  the wrong one; `quorate status` explains the stall"
                     .to_owned(),
             );
-            return Execution::refused(steps.join("; "));
+            return Err(StepError::Refused(steps.join("; ")));
         }
         match self.kill_uncommitted(running, height).await {
             Ok(()) => steps.push(format!("killed {}", running.text())),
-            Err(Spared::Unsafe(why)) => return Execution::refused(why),
-            Err(Spared::Unknown(why)) => return Execution::unknown(why),
+            Err(Spared::Unsafe(why)) => return Err(StepError::Refused(why)),
+            Err(Spared::Unknown(why)) => return Err(StepError::Unknown(why)),
             Err(Spared::Wrapper) => {
                 let why = "member_process names a wrapper, and the node ran on while it was frozen";
                 // Seconds may have passed since the last check.
                 let uncommitted = Precondition::require(&[self.not_committed(height).await]);
-                return match uncommitted.and_then(|()| self.may_signal(&diagnosis, why)) {
-                    Ok(()) => self.signal(running).await,
-                    Err(why) => Execution::refused(why),
-                };
+                let allowed = uncommitted.and_then(|()| self.may_signal(&diagnosis, why));
+                allowed.map_err(StepError::Refused)?;
+                return self.signal(running).await;
             }
         }
         let goal = target.map(|target| (target.view, guide));
         match self.start_until_joined((by, height), goal, end, &mut steps).await {
-            Ok(()) => Execution::applied(steps.join("; ")),
-            Err(why) => Execution::unknown(format!("{}; {why}", steps.join("; "))),
+            Ok(()) => Ok(Done::Changed(steps.join("; "))),
+            Err(why) => Err(StepError::Unknown(format!("{}; {why}", steps.join("; ")))),
         }
     }
 
@@ -214,7 +211,6 @@ impl NeoAdapter {
     ) -> Result<(), String> {
         let supervisor = &self.supervisor;
         let halfway = Instant::now() + end.saturating_duration_since(Instant::now()) / 2;
-        let end = end.checked_sub(MARGIN).unwrap_or(end);
         for attempt in 1..=ATTEMPTS {
             let log = self.new_log(height);
             if by == RestartBy::Agent {

@@ -1,28 +1,24 @@
-//! The witness of an action, and the verdict on its effect.
+//! The witness of an action, and the comparison with it.
 //!
 //! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
 //! that the height moved, and that the own node still has the last block that it showed before.
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
-use tokio::time::Instant;
 
 use super::survey::ValidatorSurvey;
 use super::{ASK, HEIGHT, NeoAdapter};
-use crate::action::{Measure, MeasuredEffect, Prepared, Witness};
+use crate::action::operation::{Comparison, Found, Watch};
+use crate::action::{Measure, Witness};
 use crate::host::patience;
 use crate::member::text::list;
-use crate::member::wait::Wait;
 
 /// The own node's newest block, even if that node lags or has stopped since.
 const LAST_HEIGHT: &str = "last-height";
 const LAST_HASH: &str = "last-hash";
 const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
-/// How often the height is asked while something is waited for.
-const POLL: Duration = Duration::from_millis(250);
 /// The default time for a restarted node to catch up with the others.
 const CATCH_UP: Duration = Duration::from_secs(90);
 /// The time for a Commit to arrive, beyond the two block times after which it is repeated.
@@ -61,20 +57,20 @@ impl NeoAdapter {
             .then(|| format!("{} has {found} at height {height}, not {hash}", self.own.member))
     }
 
-    fn judge(&self, kind: Kind, before: &Witness, chain: &ValidatorSurvey<'_>) -> (Effect, String) {
+    fn judge(&self, kind: Kind, before: &Witness, chain: &ValidatorSurvey<'_>) -> Found {
         let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
         let Some(height) = height else {
-            return (Effect::Inconclusive, "the witness has no height".into());
+            return Found::Unknown("the witness has no height".into());
         };
         let highest = chain.height();
         let Some(own) = &chain.own else {
             // One that answered before and is gone is lost: no next step may take a second one.
-            let effect = match (highest, before.get(OWN_HEIGHT).value()) {
-                (None, _) => Effect::Inconclusive,
-                (Some(_), Some(_)) => Effect::Harmful,
-                (Some(_), None) => Effect::Ineffective,
+            let found = match (highest, before.get(OWN_HEIGHT).value()) {
+                (None, _) => Found::Unknown,
+                (Some(_), Some(_)) => Found::Behind,
+                (Some(_), None) => Found::Awaited,
             };
-            return (effect, "this node's RPC does not answer".to_owned());
+            return found("this node's RPC does not answer".to_owned());
         };
         let says = format!(
             "the height was {height}; it is {} here, and {} at most",
@@ -83,7 +79,7 @@ impl NeoAdapter {
         );
         let live = chain.live().count();
         if kind == Kind::ForceViewChange && live < chain.needed() && highest <= Some(height) {
-            return (Effect::Inconclusive, format!("{live} validators answer; {says}"));
+            return Found::Unknown(format!("{live} validators answer; {says}"));
         }
         let in_step = chain.confirmed.is_some_and(|others| own.height >= others);
         let good = if kind == Kind::ForceViewChange {
@@ -95,57 +91,48 @@ impl NeoAdapter {
             own.height > height
         };
         match (good, highest == Some(height)) {
-            (true, _) => (Effect::Effective, says),
-            (false, true) => (Effect::Ineffective, format!("the chain is stalled: {says}")),
-            (false, false) => (Effect::Ineffective, says),
+            (true, _) => Found::Reached(says),
+            (false, true) => Found::Awaited(format!("the chain is stalled: {says}")),
+            (false, false) => Found::Awaited(says),
         }
     }
 
-    /// Waits for the effect of an action on the chain.
-    pub(super) async fn await_effect(
+    /// Compares the chain with `before`, and derives from its pace how long the effect may take.
+    pub(super) async fn compare_chain(
         &self,
-        prepared: &Prepared,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        let (start, kind) = (Instant::now(), prepared.action.kind);
-        let mut committed_at = None;
-        loop {
-            let chain = self.survey(deadline).await;
-            let (effect, mut difference) = self.judge(kind, &prepared.witness, &chain);
-            let after = self.witness(&chain);
-            let own = chain.own.as_ref();
-            let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
-            // Once the node is level with the others, only the next block is awaited.
-            let blocks = self.block_window(chain.block_time());
-            let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
-            let window =
-                if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
-            let mut end = start + window.min(patience::leave_room(deadline, 1, ASK));
-            if kind == Kind::ForceViewChange
-                && effect == Effect::Ineffective
-                && self.has_committed_since(&prepared.witness, &chain).await
-            {
-                // The restart has done what it can, and a longer wait only delays the next candidate.
-                let repeated = chain.block_time().saturating_mul(2).saturating_add(IN_FLIGHT);
-                let since: Instant = *committed_at.get_or_insert_with(Instant::now);
-                end = end.min(since + repeated.min(window).min(deadline));
-                difference = format!(
-                    "{} has sent its Commit, but no block has followed; another validator may have \
-                     to commit too; {difference}",
-                    self.own.member
-                );
-            }
-            if effect == Effect::Effective || !Wait::until(end, POLL).again().await {
-                let forked =
-                    if own.is_some() { self.forked(&prepared.witness).await } else { None };
-                return match forked {
-                    Some(difference) => {
-                        MeasuredEffect { effect: Effect::Harmful, after, difference }
-                    }
-                    None => MeasuredEffect { effect, after, difference },
-                };
-            }
+        kind: Kind,
+        before: &Witness,
+        watch: &mut Watch,
+    ) -> Comparison {
+        let chain = self.survey(watch.deadline).await;
+        let (mut found, after) = (self.judge(kind, before, &chain), self.witness(&chain));
+        let own = chain.own.as_ref();
+        if own.is_some()
+            && let Some(fork) = self.forked(before).await
+        {
+            return Found::Lost(fork).with(after);
         }
+        let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
+        // Once the node is level with the others, only the next block is awaited.
+        let blocks = self.block_window(chain.block_time());
+        let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
+        let window = if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
+        watch.patience = window.min(patience::leave_room(watch.deadline, 1, ASK));
+        if let (Kind::ForceViewChange, Found::Awaited(why)) = (kind, &mut found)
+            && self.has_committed_since(before, &chain).await
+        {
+            // The restart has done what it can, and a longer wait only delays the next candidate.
+            let repeated = chain.block_time().saturating_mul(2).saturating_add(IN_FLIGHT);
+            let committed: Duration = watch.recall().unwrap_or_else(|| watch.began.elapsed());
+            watch.keep(committed);
+            watch.patience = watch.patience.min(committed.saturating_add(repeated));
+            *why = format!(
+                "{} has sent its Commit, but no block has followed; another validator may have to \
+                 commit too; {why}",
+                self.own.member
+            );
+        }
+        found.with(after)
     }
 
     /// Returns whether the chain still stands at the witness's height, and the own validator has committed.

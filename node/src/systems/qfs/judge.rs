@@ -1,26 +1,26 @@
-//! The verdict on an action, from the engine's state before and after it.
+//! Compares the engine's state before and after an action.
 
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 
 use super::contents::Contents;
 use super::state::{State, Status};
 use super::{epoch, member};
 use crate::action::Action;
+use crate::action::operation::Found;
 
-pub(super) fn judge(action: &Action, before: &State, now: &State) -> (Effect, String) {
+pub(super) fn judge(action: &Action, before: &State, now: &State) -> Found {
     if !now.is_live() {
-        return (Effect::Inconclusive, format!("the engine is {}", now.engine));
+        return Found::Unknown(format!("the engine is {}", now.engine));
     }
     let Some(content) = now.contents.checked().filter(|_| now.contents.is_like(&before.contents))
     else {
-        return (Effect::Inconclusive, "the program did not compare the content".into());
+        return Found::Unknown("the program did not compare the content".into());
     };
     let node = member(action);
     // A promotion discards the state from before, as was voted.
     let kept = if action.kind == Kind::PromoteReplay { now } else { before };
     if let Some(harm) = harm(kept, now, (action.kind == Kind::IsolateMember).then_some(node)) {
-        return (Effect::Harmful, harm);
+        return Found::Lost(harm);
     }
     let (done, says) = if action.kind == Kind::IsolateMember {
         // Its shards are the next step's: the engine moves none by itself.
@@ -39,7 +39,8 @@ pub(super) fn judge(action: &Action, before: &State, now: &State) -> (Effect, St
     } else {
         replayed(action, now)
     };
-    (if done { Effect::Effective } else { Effect::Ineffective }, format!("{says}; {content}"))
+    let found = if done { Found::Reached } else { Found::Stuck };
+    found(format!("{says}; {content}"))
 }
 
 /// Compares with the hash that was voted on; what a replay says of itself counts for nothing.

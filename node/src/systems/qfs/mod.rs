@@ -19,7 +19,7 @@
 //! small engine may list `"shards": {"s1": ["n1", "n2"]}` and `"objects": {"o:1": "digest"}`.
 //!
 //! For `execute` and `rollback` it is `{"answer": .., "detail": ..}`. The program measures and
-//! acts; the adapter decides the verdict. The engine's own isolation moves no shard and its proofs
+//! acts; the agent decides the verdict. The engine's own isolation moves no shard and its proofs
 //! are constants, so the verdict rests on the shard map, the eligible set and digests of the bytes.
 
 mod conditions;
@@ -35,7 +35,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -44,11 +43,11 @@ use self::conditions::conditions;
 use self::judge::judge;
 use self::reading::OwnNode;
 use self::state::{State, Status};
-use crate::action::role::Roles;
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared,
-};
+use crate::action::operation::{Comparison, Examined, Found, Operations, OwnActions, Undo, Watch};
+use crate::action::role::ClusterView;
+use crate::action::step::{Done, Step, StepError};
+use crate::action::system::System;
+use crate::action::{Action, Adapter, Observation, Parameter, Parameters, PrepareRefused, Witness};
 use crate::host::program::{CallFailed, Output, Program};
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
@@ -72,6 +71,13 @@ const KINDS: [Kind; 6] = [
     Kind::Redistribute,
     Kind::Replay,
     Kind::PromoteReplay,
+];
+
+const GAPS: &[&str] = &[
+    "the engine moves no shard: an isolated node holds its copies until they are redistributed",
+    "storage proofs are constants and are not requested",
+    "the engine's own log omits content and status changes; a replay needs the bridge's journal",
+    "without a live engine behind the program every action is refused",
 ];
 
 /// The engine: the table `[adapter.qfs]`.
@@ -98,14 +104,29 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let program = Program { directory, ..Program::new(config.command) };
     table.note_program("command", &program);
     let kinds = KINDS.into_iter().filter(|kind| config.promotes || *kind != Kind::PromoteReplay);
-    let (kinds, snapshot_ms) = (kinds.collect(), config.snapshot_ms);
-    Ok(Arc::new(QfsAdapter { program, kinds, snapshot_ms, own: OwnNode::of(site, &table) }))
+    let (snapshot_ms, own) = (config.snapshot_ms, OwnNode::of(site, &table));
+    let engine = Arc::new(QfsAdapter { program, snapshot_ms, own });
+    let actions = OwnActions {
+        system: engine.clone(),
+        kinds: kinds.collect(),
+        reversible: &[Kind::IsolateMember],
+        no_rollback: "an epoch cannot be rolled back, and the other actions have no rollback",
+        goes_on: false,
+    };
+    let system = System {
+        name: "qfs storage engine",
+        gaps: GAPS,
+        reader: Some(engine.clone()),
+        cluster: Some(engine),
+        procedures: vec![actions.adapter()],
+        ..System::default()
+    };
+    Ok(system.adapter())
 }
 
 #[derive(Debug)]
 struct QfsAdapter {
     program: Program,
-    kinds: Vec<Kind>,
     snapshot_ms: u64,
     own: OwnNode,
 }
@@ -125,31 +146,17 @@ fn epoch(action: &Action) -> Result<u64, PrepareRefused> {
     action.number("epoch", .., "a number is needed")
 }
 
+fn request(op: &str, action: &Action) -> Value {
+    let params: Vec<String> = action.params.iter().map(ToString::to_string).collect();
+    json!({
+        "op": op, "action": action.kind.as_str(), "target": action.target.as_str(),
+        "params": params,
+    })
+}
+
 impl QfsAdapter {
-    fn input(&self, op: &str, action: &Action, order: Option<&Order>) -> Value {
-        let params: Vec<String> = action.params.iter().map(ToString::to_string).collect();
-        let mut input = json!({
-            "op": op, "action": action.kind.as_str(), "target": action.target.as_str(),
-            "params": params,
-        });
-        if let Some(order) = order {
-            input["proposal_id"] = Value::String(order.proposal.to_string());
-            input["token"] = Value::String(order.token.to_string());
-            input["deadline_ms"] =
-                json!(u64::try_from(order.deadline.as_millis()).unwrap_or(u64::MAX));
-        }
-        input
-    }
-
     async fn state(&self, action: &Action, deadline: Duration) -> Result<State, String> {
-        self.ask(&self.input("probe", action, None), deadline).await
-    }
-
-    /// Returns the state after a scan of all content, which takes time in proportion to the data.
-    async fn scanned(&self, action: &Action, deadline: Duration) -> Result<State, String> {
-        let mut input = self.input("probe", action, None);
-        input["scan"] = Value::Bool(true);
-        self.ask(&input, deadline).await
+        self.ask(&request("probe", action), deadline).await
     }
 
     async fn ask(&self, input: &Value, deadline: Duration) -> Result<State, String> {
@@ -163,123 +170,90 @@ impl QfsAdapter {
         serde_json::from_slice(&answer).map_err(|e| format!("the engine's state: {e}"))
     }
 
-    async fn act(&self, op: &str, prepared: &Prepared, order: &Order) -> Execution {
-        let program =
-            self.program.with_input(self.input(op, &prepared.action, Some(order)).to_string());
-        let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
+    async fn act(&self, op: &str, action: &Action, step: &Step) -> Result<Done, StepError> {
+        let (mut input, left) = (request(op, action), step.left());
+        input["proposal_id"] = json!(step.tag.to_string());
+        input["token"] = json!(step.token);
+        input["deadline_ms"] = json!(u64::try_from(left.as_millis()).unwrap_or(u64::MAX));
+        let program = self.program.with_input(input.to_string());
+        let output = program.run(Some(&step.tag), left, &step.stop).await;
         self.own.forget();
-        let answered = match output.and_then(Output::answer) {
-            Ok(answer) => serde_json::from_slice::<Response>(&answer).map_err(|e| e.to_string()),
-            Err(failure) if failure.nothing_ran() => {
-                return Execution::failed(failure);
-            }
-            Err(failure) => Err(failure.to_string()),
-        };
-        match answered.map(|said| (said.answer.parse::<Answer>(), said)) {
-            Ok((Ok(answer), said)) => Execution::new(answer, said.detail),
-            Ok((Err(_), said)) => {
-                Execution::unknown(format!("the answer {:?} is not valid", said.answer))
-            }
-            Err(why) => Execution::unknown(why),
+        let said = output.and_then(Output::answer).map_err(|failure| {
+            let error = if failure.nothing_ran() { StepError::Failed } else { StepError::Unknown };
+            error(failure.to_string())
+        })?;
+        let said = serde_json::from_slice(&said).map_err(|e| StepError::Unknown(e.to_string()));
+        let Response { answer, detail } = said?;
+        match answer.as_str() {
+            "applied" => Ok(Done::Changed(detail)),
+            "already-applied" => Ok(Done::Already(detail)),
+            "refused-stale-fence" => Err(StepError::Superseded(detail)),
+            "refused-precondition" => Err(StepError::Refused(detail)),
+            "failed" => Err(StepError::Failed(detail)),
+            "unknown" => Err(StepError::Unknown(detail)),
+            _ => Err(StepError::Unknown(format!("the answer {answer:?} is not valid"))),
         }
     }
 }
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for QfsAdapter {
-    fn describe(&self) -> Description {
-        let gaps = [
-            "the engine moves no shard: an isolated node holds its copies until they are redistributed",
-            "storage proofs are constants and are not requested",
-            "the engine's own log omits content and status changes; a replay needs the bridge's journal",
-            "without a live engine behind the program every action is refused",
-        ];
-        Description::judging("qfs storage engine", &self.kinds, &gaps)
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles { reader: Some(self), ..Roles::default() }
-    }
-
-    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+impl ClusterView for QfsAdapter {
+    async fn signals(&self, action: &Action, deadline: Duration) -> Option<Observation> {
         let witness = self.state(action, deadline).await.map(|state| state.witness());
-        Observation::of(&witness.unwrap_or_default())
+        Some(Observation::of(&witness.unwrap_or_default()))
     }
+}
 
-    async fn prepare(
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Operations for QfsAdapter {
+    async fn examine(
         &self,
         action: &Action,
-        plan: &Plan,
+        _before: Option<&Witness>,
         deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        if !self.kinds.contains(&action.kind) {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
+    ) -> Result<Examined, PrepareRefused> {
         if action.kind == Kind::Replay && action.param("expected").is_none() {
             let why = "the hash to compare with is fixed before the replay starts";
             return Err(action.refuse_param("expected", why));
         }
-        let state = self.state(action, deadline).await;
-        let state = state.map_err(PrepareRefused::no_witness)?;
-        let preconditions = conditions(action, &state, self.snapshot_ms)?;
-        let witness = state.witness();
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        let prepared = self.prepare(action, plan, deadline).await?;
-        let mut preflight = Preflight::new(prepared.preconditions);
-        if let (Kind::PromoteReplay, Some(state)) = (action.kind, State::of(&prepared.witness)) {
-            self.own.add_promotion(&state, &mut preflight);
+        let state = self.state(action, deadline).await.map_err(PrepareRefused::no_witness)?;
+        let mut found =
+            Examined::new(state.witness(), conditions(action, &state, self.snapshot_ms)?);
+        if action.kind == Kind::PromoteReplay {
+            self.own.add_promotion(&state, &mut found.preflight);
         }
-        Ok(preflight)
+        Ok(found)
     }
 
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let checked = self.state(&prepared.action, order.deadline).await.and_then(|now| {
-            let all = conditions(&prepared.action, &now, self.snapshot_ms);
-            Precondition::require(&all.map_err(|why| why.to_string())?)
-        });
-        if let Err(why) = checked {
-            return Execution::refused(why);
+    async fn perform(&self, action: &Action, _: &Witness, step: &Step) -> Result<Done, StepError> {
+        self.act("execute", action, step).await
+    }
+
+    async fn compare(&self, action: &Action, before: &Witness, watch: &mut Watch) -> Comparison {
+        // The engine answers after its change, and a scan takes time in proportion to the data.
+        watch.patience = Duration::ZERO;
+        let mut scan = request("probe", action);
+        scan["scan"] = Value::Bool(true);
+        match (State::of(before), self.ask(&scan, watch.deadline).await) {
+            (Some(before), Ok(now)) => judge(action, &before, &now).with(now.witness()),
+            (None, _) => Found::Unknown("the witness cannot be read".to_owned()).into(),
+            (_, Err(why)) => Found::Unknown(why).into(),
         }
-        self.act("execute", prepared, order).await
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let before = State::of(&prepared.witness);
-        let now = self.scanned(&prepared.action, deadline).await;
-        let (before, now) = match (before, now) {
-            (Some(before), Ok(now)) => (before, now),
-            (None, _) => return MeasuredEffect::unmeasured("the witness cannot be read"),
-            (_, Err(why)) => return MeasuredEffect::unmeasured(why),
+    /// Ends an isolation. This only restores: a node that operators revoked meanwhile stays revoked.
+    async fn undo(&self, action: &Action, what: Undo<'_>) -> Result<Done, StepError> {
+        let Undo::Change(step) = what else {
+            self.own.forget();
+            return Ok(Done::Already(String::new()));
         };
-        let (effect, difference) = judge(&prepared.action, &before, &now);
-        MeasuredEffect { effect, after: now.witness(), difference }
-    }
-
-    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind != Kind::IsolateMember {
-            let why = "an epoch cannot be rolled back, and the other actions have no rollback";
-            return Execution::refused(why);
-        }
-        // This only restores: a node that operators revoked meanwhile stays revoked.
-        let now = match self.state(&prepared.action, order.deadline).await {
-            Ok(now) => now,
-            Err(why) => return Execution::refused(why),
-        };
-        match now.status(member(&prepared.action)) {
-            Some(Status::Inactive) => self.act("rollback", prepared, order).await,
-            Some(Status::Active) => Execution::new(Answer::AlreadyApplied, "it is active"),
-            Some(Status::Revoked) | None => {
-                Execution::refused(now.standing(member(&prepared.action)))
-            }
+        let now = self.state(action, step.left()).await.map_err(StepError::Refused)?;
+        match now.status(member(action)) {
+            Some(Status::Inactive) => self.act("rollback", action, step).await,
+            Some(Status::Active) => Ok(Done::Already("it is active".to_owned())),
+            Some(Status::Revoked) | None => Err(StepError::Refused(now.standing(member(action)))),
         }
     }
 }

@@ -67,7 +67,7 @@ impl FileAdapter {
             let best = positions.iter().flatten().max().copied();
             best.filter(|best| *best > 0 || !positions.contains(&None))
         });
-        let has_run = self.agent.view().history().is_some_and(|it| it.has_run(&self.here.cluster));
+        let has_run = self.agent.cluster_has_run(&self.here.cluster) == Some(true);
         best.map_or(has_run, |position| position > 0)
     }
 
@@ -97,13 +97,9 @@ impl FileAdapter {
 
     /// Counts this member and the others that are not declared dead.
     async fn count_voters(&self) -> Voters {
-        let view = self.agent.view();
-        let known = view.history().and_then(|log| log.cluster(&self.here.cluster));
+        let dead = self.agent.dead_members(&self.here.cluster).unwrap_or_default();
         let mut ports = self.ports();
-        ports.retain(|(name, _)| {
-            *name != self.here.member
-                && known.is_none_or(|it| !it.standing.dead_members.contains_key(name))
-        });
+        ports.retain(|(name, _)| *name != self.here.member && !dead.contains(name));
         let found =
             join_all(ports.iter().map(|(_, port)| port.presence(LOOK)).collect::<Vec<_>>()).await;
         let silent = found.iter().filter(|it| **it != Presence::Somebody).count();
@@ -116,11 +112,7 @@ impl FileAdapter {
 
     /// Returns whether a decided restart has this agent as its executor.
     fn is_restarting(&self) -> bool {
-        let (view, readings) = (self.agent.view(), self.agent.readings());
-        let slot = view.history().and_then(|log| log.cluster(&self.here.cluster)?.slot());
-        slot.zip(readings).is_some_and(|(slot, own)| {
-            slot.kind == Kind::Restart && slot.executors.contains(&own.name)
-        })
+        self.agent.executed_kind(&self.here.cluster) == Some(Kind::Restart)
     }
 
     async fn rejoins(&self, has_data: bool) -> Result<String, String> {

@@ -16,7 +16,8 @@ use quorate_harness::ports;
 use quorate_harness::process::{read_pid, stat_field, write_executable};
 use quorate_node::action::chain::{Other, OtherState, Others};
 use quorate_node::action::witness::Measure;
-use quorate_node::action::{Adapter, ConditionResult, Execution, PrepareRefused};
+use quorate_node::action::{Adapter, ConditionResult, Execution, Observation, PrepareRefused};
+use quorate_node::adapters::{RestartAdapter, RestartJudge};
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
 use serde_json::{Value, json};
@@ -49,11 +50,18 @@ struct Site {
     net: Arc<Mutex<Net>>,
     supervisor: Supervisor,
     adapter: Arc<dyn Adapter>,
+    /// The restart of its process, which `adapter` judges.
+    restarter: Arc<dyn Adapter>,
     readyz: Probe,
     directory: tempfile::TempDir,
 }
 
 impl Site {
+    async fn look(&self) -> Observation {
+        let cluster = self.adapter.roles().cluster.expect("its cluster");
+        cluster.signals(&force(), SOON).await.expect("signals")
+    }
+
     /// Gives the adapter the readings of n2 to n4, each by its height, or `None` if it is stopped.
     fn hear(&self, heights: [Option<u64>; 3], confirmed: Option<u64>) {
         let other = |(at, height): (usize, Option<u64>)| {
@@ -188,7 +196,9 @@ async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
     );
     let adapter = beside(Kind::ForceViewChange, &table, None, Some(&process));
     let readyz = format!("http://{}/readyz", nodes[0]).parse().expect("a probe");
-    let site = Site { net, supervisor, adapter, readyz, directory };
+    let restarter = Arc::new(RestartAdapter::of_process("n1", supervisor.clone(), None));
+    let restarter = RestartJudge::among([&adapter]).expect("a judge").around(restarter);
+    let site = Site { net, supervisor, adapter, restarter, readyz, directory };
     site.hear([Some(HEIGHT); 3], Some(HEIGHT));
     watch_for_a_minute(&site).await;
     site
@@ -196,7 +206,7 @@ async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
 
 /// Has the adapter look at its node, and moves the monotonic clock on.
 async fn watch_for_a_minute(site: &Site) {
-    site.adapter.probe(&force(), SOON).await;
+    site.look().await;
     paused_once(async {}).await;
 }
 
@@ -282,7 +292,7 @@ async fn an_old_block_that_has_just_arrived_is_no_stall() {
 async fn a_stall_is_timed_by_the_agents_clock_whatever_the_date_of_the_block() {
     for dated_ms in [3_600_000, -3_600_000] {
         let site = told(r#"{"committed":false}"#).await;
-        site.adapter.probe(&force(), SOON).await;
+        site.look().await;
         site.net.lock().await.dated_ms = dated_ms;
         fs::write(site.directory.path().join("signalled"), "").expect("a block comes");
         site.hear([Some(HEIGHT + 1); 3], Some(HEIGHT + 1));
@@ -426,11 +436,11 @@ async fn a_lagging_or_stopped_node_that_returns_with_another_block_is_harmful() 
         }
         site.supervisor.kill(site.supervisor.find().expect("it runs")).await.expect("killed");
         let restart = action(Kind::Restart, "member:n1");
-        let prepared = try_prepare(&*site.adapter, &restart).await.expect("prepared");
-        assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+        let prepared = try_prepare(&*site.restarter, &restart).await.expect("prepared");
+        assert_eq!(site.restarter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
         site.net.lock().await.is_silent = false;
         fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
-        let verdict = site.adapter.verify(&prepared, SOON).await;
+        let verdict = site.restarter.verify(&prepared, SOON).await;
         assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
         let place = format!("at height {}", HEIGHT - behind);
         assert!(verdict.difference.contains(&place), "{verdict:?}");
@@ -455,7 +465,7 @@ async fn a_starved_agent_does_not_take_validators_for_lost() {
     let site = told(r#"{"committed":false}"#).await;
     let prepared = paused_once(try_prepare(&*site.adapter, &force())).await.expect("prepared");
     assert_eq!(prepared.unmet(), None, "{prepared:?}");
-    let seen = paused_once(site.adapter.probe(&force(), SOON)).await;
+    let seen = paused_once(site.look()).await;
     assert_eq!(seen.signals["height:n1"], Measure::Value("100".into()));
 
     let short =
@@ -708,17 +718,17 @@ async fn a_restarted_node_that_stays_behind_is_not_healed() {
     let running = site.supervisor.find().expect("it runs");
     site.supervisor.kill(running).await.expect("killed");
     let restart = action(Kind::Restart, "member:n1");
-    let prepared = try_prepare(&*site.adapter, &restart).await.expect("prepared");
-    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    let prepared = try_prepare(&*site.restarter, &restart).await.expect("prepared");
+    assert_eq!(site.restarter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
     assert!(site.supervisor.find().is_some(), "the naive answer: it is active");
-    let verdict = site.adapter.verify(&prepared, SOON).await;
+    let verdict = site.restarter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     site.net.lock().await.behind = 0;
-    let verdict = site.adapter.verify(&prepared, SOON).await;
+    let verdict = site.restarter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "level, but no new block: {verdict:?}");
     assert!(verdict.difference.contains("stalled"), "{verdict:?}");
     fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
-    let verdict = site.adapter.verify(&prepared, SOON).await;
+    let verdict = site.restarter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
 }
 
