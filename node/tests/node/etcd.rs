@@ -13,7 +13,7 @@ use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::{
-    Action, Adapter as _, Carried, ConditionResult, Order, Permits, Precondition, PrepareRefused,
+    Action, Adapter, Carried, ConditionResult, Order, Permits, Precondition, PrepareRefused,
     Prepared,
 };
 use quorate_node::host::{GateConfig, ProcessConfig, Supervisor};

@@ -9,13 +9,15 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::RestartAdapter;
-use super::judge::{Return, Voters};
 use super::*;
-use crate::action::{Adapter as _, Measure, Witness};
+use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
+use crate::action::restart::Voters;
+use crate::action::{Adapter as _, Measure, PrepareRefused, Witness};
 use crate::host::{ProcessConfig, Running, Supervisor};
 use crate::member::service_commands::RunState;
 use crate::member::systemd_bus::State;
 use crate::probe::Reading;
+use crate::remediations::operation::await_effect;
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -153,6 +155,26 @@ fn each_manager_keeps_the_names_and_words_of_its_witness() {
     }
 }
 
+/// A system whose comparisons all have one result.
+#[derive(Debug)]
+struct Finds(Found);
+
+#[async_trait::async_trait]
+impl Operations for Finds {
+    async fn examine(
+        &self,
+        _: &Action,
+        _: Option<&Witness>,
+        _: Duration,
+    ) -> Result<Examined, PrepareRefused> {
+        Ok(Examined::default())
+    }
+
+    async fn compare(&self, _: &Action, _: &Witness, _: &mut Watch) -> Comparison {
+        self.0.clone().into()
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_fallen_position_is_harmful_and_a_late_member_is_not() {
     let voters = |silent| Voters { all: 3, silent };
@@ -160,18 +182,21 @@ async fn a_fallen_position_is_harmful_and_a_late_member_is_not() {
     let cases = || {
         use Effect::{Effective, Harmful, Ineffective};
         [
-            (Return::at(Some(7), Some(7), Return::Behind), Some(Effective), Effective),
-            (Return::at(Some(7), None, Return::Behind), Some(Effective), Effective),
-            (Return::at(None, Some(7), Return::Behind), None, Ineffective),
-            (Return::at(Some(6), Some(7), Return::Behind), None, Harmful),
-            (Return::at(Some(6), Some(7), Return::Lost), Some(Harmful), Harmful),
+            (Found::at(Some(7), Some(7), Found::Behind), Some(Effective), Effective),
+            (Found::at(Some(7), None, Found::Behind), Some(Effective), Effective),
+            (Found::at(None, Some(7), Found::Behind), None, Ineffective),
+            (Found::at(Some(6), Some(7), Found::Behind), None, Harmful),
+            (Found::at(Some(6), Some(7), Found::Lost), Some(Harmful), Harmful),
             (voters(1).awaited(String::new()), None, Ineffective),
             (voters(2).awaited(String::new()), Some(Ineffective), Ineffective),
         ]
     };
-    let judged = async |found: Return, left| {
-        let verdict = found.verdict(Witness::default(), Wait::at_most(left, LOOK_AGAIN)).await;
-        verdict.map(|it| it.effect)
+    let target = "member:n1".parse().unwrap();
+    let restart = Action { kind: Kind::Restart, target, params: Vec::new() };
+    let judged = async |found: Found, left| {
+        let began = Instant::now();
+        let verdict = await_effect(&Finds(found), &restart, &Witness::default(), left).await;
+        began.elapsed().is_zero().then_some(verdict.effect)
     };
     for (found, early, _) in cases() {
         assert_eq!(judged(found, SOON).await, early);
