@@ -30,6 +30,7 @@
 //! * [`gate`]: decides whether the member may start, and keeps it stopped.
 //! * [`voter`]: observations, automatic proposals and votes.
 //! * [`execute`]: prepares, claims, executes, verifies, reports and undoes.
+//! * [`control`]: the loop that decides what happens to the member, and acts on it.
 //! * [`app`]: starts and stops the rest. Start reading here.
 //!
 //! This crate depends on neither the state machine nor the store. **single-effect** and
@@ -40,6 +41,7 @@ pub mod adapters;
 pub mod app;
 pub mod config;
 pub mod consent;
+pub mod control;
 pub mod drill;
 pub mod execute;
 pub mod gate;

@@ -1,6 +1,8 @@
 //! The primitives around a member's starts.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
@@ -27,7 +29,44 @@ pub trait Starts: Send + Sync + fmt::Debug {
     /// It may be repeated, also for a member that its service manager has started already.
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String>;
 
-    /// Runs the steps that follow the member's starts and the other members' rejoins, if the system has
-    /// any. It runs for as long as the agent does.
-    async fn tend_member(&self) {}
+    /// Returns what else the system needs around its member's starts.
+    fn profile(&self) -> StartProfile<'_> {
+        StartProfile::default()
+    }
+}
+
+/// What a system needs around its member's starts.
+#[derive(Default)]
+pub struct StartProfile<'a> {
+    /// The step that completes each start of the member.
+    pub after_start: Option<&'a dyn AfterStart>,
+    /// The list of members, if each member keeps one in its configuration.
+    pub list: Option<KeptList<'a>>,
+}
+
+/// The step that a member needs after each start.
+#[async_trait]
+pub trait AfterStart: Send + Sync {
+    /// Runs it on a member that passes its probe. It is repeated until it succeeds.
+    async fn after_start(&self) -> Result<(), String>;
+}
+
+/// A member's own list of members.
+pub struct KeptList<'a> {
+    /// All members, living or dead, each with its address as `host:port`.
+    pub members: BTreeMap<MemberId, String>,
+    /// The time limit of the restart after a change, if the member needs one.
+    pub restart_within: Option<Duration>,
+    /// The primitives.
+    pub steps: &'a dyn MemberList,
+}
+
+/// The primitives of a [`KeptList`].
+#[async_trait]
+pub trait MemberList: Send + Sync {
+    /// Returns whether the member's configuration lists exactly `members`. No effect.
+    async fn lists(&self, members: &BTreeSet<MemberId>) -> Result<bool, String>;
+
+    /// Makes it list `members`, without a restart.
+    async fn relist(&self, members: &BTreeSet<MemberId>) -> Result<(), String>;
 }

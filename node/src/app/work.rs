@@ -5,12 +5,11 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use super::{Running, text};
+use crate::control::{Worker, complete_starts};
 use crate::execute::Executor;
 use crate::execute::preflight::Preflighter;
 use crate::execute::record::{self, Uploader};
 use crate::execute::report::Reporter;
-use crate::execute::starter::Starter;
-use crate::execute::work::Worker;
 use crate::gate::stopper::Stopper;
 use crate::host::identity::HostIdentity;
 use crate::log::link::Link;
@@ -20,7 +19,7 @@ impl Running {
     pub(super) fn work(
         &mut self,
         executor: Executor,
-        (stopper, probe): (Stopper, Option<Probe>),
+        (stopper, _): (Stopper, Option<Probe>),
         link: Link,
         identity: HostIdentity,
     ) {
@@ -39,14 +38,7 @@ impl Running {
             preflighter.run(stop).await;
             Ok(())
         });
-        if executor.adapters.starts().is_some() {
-            let own = (stopper.member.clone(), probe);
-            let starter = Starter::new(&executor, own, stopper.data_dir.clone());
-            let stop = self.stop.clone();
-            self.spawn("starter", async move {
-                stop.run_until_cancelled(starter.run()).await.unwrap_or(Ok(())).map_err(text)
-            });
-        }
+        self.until_stopped("starts", Box::pin(complete_starts(executor.adapters.clone())));
         let reporter = Reporter::new(
             executor.name.clone(),
             executor.journal.clone(),

@@ -20,7 +20,7 @@ use crate::reading::{Forecast, Readings, restarts_no_writer, touch_of};
 
 impl Executor {
     /// Returns the access to the cluster's readings. Outside a running agent it lacks the own member's.
-    pub(super) fn readings(&self) -> Readings {
+    pub(crate) fn readings(&self) -> Readings {
         self.adapters.agent().readings().cloned().unwrap_or_else(|| Readings {
             name: self.name.clone(),
             cluster: self.cluster.clone(),

@@ -79,7 +79,7 @@ impl Executor {
     /// It must, whatever the owner's rules say, wherever a survivor or a standby may take over: two
     /// writers would follow otherwise (*dead-stays-dead*, *one-writer*). Nobody takes over from a
     /// chain's validator, so there a stop would only let the other parties turn it off.
-    pub(super) fn stops_for_log(&self, view: &View) -> bool {
+    pub(crate) fn stops_for_log(&self, view: &View) -> bool {
         self.consent(view).is_none()
             || self.adapters.chain().is_none()
             || RELY_ON_STOPS.iter().any(|kind| self.adapters.of(*kind).is_ok())

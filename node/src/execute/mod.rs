@@ -25,7 +25,6 @@ pub mod reapply;
 pub mod record;
 pub mod report;
 mod resume;
-pub(crate) mod starter;
 pub mod undo;
 mod verdict;
 pub(crate) mod versions;

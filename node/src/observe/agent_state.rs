@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,26 +33,35 @@ pub(crate) struct AgentState {
     readings: Arc<OnceLock<Readings>>,
     config_file: Arc<OnceLock<PathBuf>>,
     chain: Arc<watch::Sender<ChainSight>>,
-    unstarted: Arc<AtomicBool>,
-    last_run: Arc<watch::Sender<LastRun>>,
-    stopped_by_hand: Arc<AtomicBool>,
+    own: Arc<watch::Sender<OwnMember>>,
     own_health: Arc<OwnHealth>,
-    disk_opened: Arc<AtomicBool>,
-    /// The newest restart of this process that adopts the member's data.
-    adoption: Arc<watch::Sender<Era>>,
-    /// The loss with which the member may start, while this process executes a decision.
-    accepted_loss: Arc<watch::Sender<Option<AcceptedLoss>>>,
     /// The result of each member's newest probe.
     probed: Arc<watch::Sender<BTreeMap<MemberId, Reading>>>,
     confirmations: Confirmations,
 }
 
+/// What this process knows about its own member, published as one value.
+#[derive(Debug, Clone, Copy, Default)]
+struct OwnMember {
+    /// It has never run on this host.
+    is_unstarted: bool,
+    last_run: LastRun,
+    /// A person has stopped it, as of its newest probe.
+    is_stopped_by_hand: bool,
+    /// A reader that may write has a new result.
+    is_disk_opened: bool,
+    /// The newest restart of this process that adopts its data.
+    adoption: Era,
+    /// The loss with which it may start, while this process executes a decision.
+    accepted_loss: Option<AcceptedLoss>,
+}
+
 /// Ends an accepted loss when it is dropped.
-pub(crate) struct Accepting(Arc<watch::Sender<Option<AcceptedLoss>>>);
+pub(crate) struct Accepting(Arc<watch::Sender<OwnMember>>);
 
 impl Drop for Accepting {
     fn drop(&mut self) {
-        self.0.send_replace(None);
+        self.0.send_modify(|own| own.accepted_loss = None);
     }
 }
 
@@ -183,21 +191,21 @@ impl AgentState {
     }
 
     pub(crate) fn adoption(&self) -> Era {
-        *self.adoption.borrow()
+        self.own.borrow().adoption
     }
 
     pub(crate) fn set_adoption(&self, era: Era) {
-        self.adoption.send_replace(era);
+        self.own.send_modify(|own| own.adoption = era);
     }
 
     /// Lets the gate start the member with up to this loss, until the result is dropped.
     pub(crate) fn accept_loss(&self, accepted: AcceptedLoss) -> Accepting {
-        self.accepted_loss.send_replace(Some(accepted));
-        Accepting(Arc::clone(&self.accepted_loss))
+        self.own.send_modify(|own| own.accepted_loss = Some(accepted));
+        Accepting(Arc::clone(&self.own))
     }
 
     pub(crate) fn accepted_loss(&self) -> Option<AcceptedLoss> {
-        *self.accepted_loss.borrow()
+        self.own.borrow().accepted_loss
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {
@@ -219,38 +227,38 @@ impl AgentState {
 
     /// Notes that a reader that may write has a new result.
     pub(crate) fn set_disk_opened(&self) {
-        self.disk_opened.store(true, Ordering::Relaxed);
+        self.own.send_modify(|own| own.is_disk_opened = true);
     }
 
     /// Returns whether there has been such a result since the last call.
     pub(crate) fn take_disk_opened(&self) -> bool {
-        self.disk_opened.swap(false, Ordering::Relaxed)
+        self.own.send_if_modified(|own| std::mem::take(&mut own.is_disk_opened))
     }
 
     /// Returns whether the own member has never run on this host.
     pub(crate) fn is_unstarted(&self) -> bool {
-        self.unstarted.load(Ordering::Relaxed)
+        self.own.borrow().is_unstarted
     }
 
     pub(crate) fn set_unstarted(&self, is_unstarted: bool) {
-        self.unstarted.store(is_unstarted, Ordering::Relaxed);
+        self.own.send_modify(|own| own.is_unstarted = is_unstarted);
     }
 
     pub(crate) fn last_run(&self) -> LastRun {
-        *self.last_run.borrow()
+        self.own.borrow().last_run
     }
 
     pub(crate) fn set_last_run(&self, last: LastRun) {
-        self.last_run.send_replace(last);
+        self.own.send_modify(|own| own.last_run = last);
     }
 
     /// Returns whether a person has stopped the own member, as of its newest probe.
     pub(crate) fn is_stopped_by_hand(&self) -> bool {
-        self.stopped_by_hand.load(Ordering::Relaxed)
+        self.own.borrow().is_stopped_by_hand
     }
 
     pub(crate) fn set_stopped_by_hand(&self, is_stopped: bool) {
-        self.stopped_by_hand.store(is_stopped, Ordering::Relaxed);
+        self.own.send_modify(|own| own.is_stopped_by_hand = is_stopped);
     }
 
     pub(crate) fn own_health(&self) -> &OwnHealth {

@@ -3,6 +3,7 @@
 
 pub(crate) mod agent_state;
 pub(crate) mod cluster_facts;
+pub(crate) mod followed;
 pub(crate) mod guarded;
 pub(crate) mod lineage;
 pub(crate) mod own_health;

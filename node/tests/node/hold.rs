@@ -1,30 +1,35 @@
 //! The end of a hold (*dead-stays-dead*): who takes a stop back, when the member may start again, and
-//! that no hold is erased by the end of another. The real stopper over a real journal.
+//! that no hold is erased by the end of another. The real loop over a real journal.
 
 use std::fs;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use crate::common::stage::open_journal;
+use crate::common::stage::{self, Behaviour};
+use crate::common::stand_in::StandIn;
 use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
+use quorate_node::control::{Memory, Worker};
 use quorate_node::gate::stopper::{Brake, Stopper};
 use quorate_node::host::hold::{Hold, Stage, Standstill, StopDelivery};
-use quorate_node::journal::JournalHandle;
-use tokio::sync::watch;
+use quorate_node::log::trust::View;
+use tokio::sync::{mpsc, watch};
 
 struct HoldRig {
     directory: tempfile::TempDir,
-    stopper: Stopper,
+    worker: Worker,
+    view: watch::Sender<View>,
     tells: watch::Sender<Option<StopDelivery>>,
     _standstill: watch::Receiver<Standstill>,
 }
 
-/// The stopper of n1's agent.
+/// The loop of n1's agent.
 fn scene() -> HoldRig {
     let directory = tempfile::tempdir().expect("a directory");
-    let (journal, _thread) =
-        JournalHandle::spawn(open_journal(directory.path())).expect("a thread");
+    let quorum = Arc::new(StandIn::default());
+    let stage::Stage { executor, view, .. } =
+        stage::Stage::new(directory.path(), &World::new(), Behaviour::Works, quorum);
     let (tells, told) = watch::channel(None);
     let (standstill, _standstill) = watch::channel(Standstill::default());
     let stopper = Stopper {
@@ -32,11 +37,12 @@ fn scene() -> HoldRig {
         member: "n1".parse().expect("a member"),
         brake: Brake::new("n1".parse().expect("a member"), None, None),
         data_dir: directory.path().to_owned(),
-        journal,
+        journal: executor.journal.clone(),
         standstill,
         told,
     };
-    HoldRig { directory, stopper, tells, _standstill }
+    let worker = Worker { executor, stopper, done: mpsc::channel(1).0 };
+    HoldRig { directory, worker, view, tells, _standstill }
 }
 
 fn hold(world: &World, nonce: u8, stage: Stage) -> Hold {
@@ -59,7 +65,7 @@ impl HoldRig {
     /// As the counter writes it: in the journal, then for the gates.
     async fn write(&self, hold: Hold) {
         let file = self.file();
-        let written = self.stopper.journal.with(move |journal| {
+        let written = self.worker.stopper.journal.with(move |journal| {
             journal.hold(Some(&hold)).expect("the journal");
             fs::write(file, hold.text()).expect("gate.held");
         });
@@ -67,18 +73,31 @@ impl HoldRig {
     }
 
     async fn journalled(&self) -> Option<Hold> {
-        self.stopper.journal.with(|journal| journal.held().cloned()).await.expect("the journal")
+        self.worker
+            .stopper
+            .journal
+            .with(|journal| journal.held().cloned())
+            .await
+            .expect("the journal")
     }
 
     async fn is_held(&self, world: &World) -> bool {
-        self.stopper.check(&world.trust().view(), true).await.expect("no halt")
+        self.is_held_under(world.trust().view()).await
+    }
+
+    /// Runs one round, and returns whether the member is held after it.
+    async fn is_held_under(&self, view: View) -> bool {
+        self.view.send_replace(view.clone());
+        let mut memory = Memory::default();
+        self.worker.round(&mut memory).await.expect("no halt");
+        self.worker.snapshot(&view, &mut memory).await.expect("no halt").is_held()
     }
 
     /// Looks; the counter writes `another` after the journal was asked what is held, and before anything
     /// is written for that.
     async fn looks_while(&self, world: &World, another: Hold) -> bool {
         let (go, waits) = std::sync::mpsc::channel();
-        let busy = self.stopper.journal.with(move |_| waits.recv().expect("a word"));
+        let busy = self.worker.stopper.journal.with(move |_| waits.recv().expect("a word"));
         let (busy, is_held, (), ()) =
             tokio::join!(busy, self.is_held(world), self.write(another), async {
                 // Both wait behind what the journal is busy with.
@@ -90,7 +109,7 @@ impl HoldRig {
 
     /// Coordinators have the withdrawal that it began by itself; then its executor and gate may begin.
     async fn is_released(&self, world: &mut World) {
-        let said = *self.stopper.standstill.borrow();
+        let said = *self.worker.stopper.standstill.borrow();
         assert!(matches!(said, Standstill::Releasing(_)), "{said:?}");
         world.advance(Span::from_secs(5));
         assert!(self.is_held(world).await, "nobody has heard of it");
@@ -188,6 +207,6 @@ async fn a_restore_from_before_the_declaration_does_not_release_a_hold() {
     restored.show(&mut agent).expect("it follows");
     let (scene, buried) = (scene(), hold(&lost, 1, Stage::Buried));
     scene.write(buried.clone()).await;
-    scene.stopper.check(&agent.view(), true).await.expect("no halt");
+    scene.is_held_under(agent.view()).await;
     assert_eq!(scene.journalled().await, Some(buried));
 }

@@ -10,6 +10,7 @@ mod chain_ban;
 mod common;
 mod config;
 mod consent;
+mod control;
 mod crash;
 mod doubt;
 mod etcd;

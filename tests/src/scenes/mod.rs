@@ -79,6 +79,7 @@ mod settlements;
 mod seven_keys;
 mod shut_out;
 mod silent_executor;
+mod start_holds;
 mod starts;
 mod stops;
 mod truncated_facts;
@@ -236,6 +237,7 @@ pub const ALL: &[Scene] = &[
     scene("same-survivor", "a survivor loses the member that rejoined it", second_choice::same_survivor),
     scene("first-start", "a cluster is founded at the second attempt, and once more", starts::first),
     scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
+    scene("start-holds", "an agent decides whether to hold, release or start its member for a start", start_holds::play),
     scene("losses", "a declaration is weighed and voted on older, emptied or exchanged disks", losses::play),
     scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
     scene("failed-declaration",

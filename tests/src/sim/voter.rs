@@ -10,7 +10,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::vote::VoteChoice;
 use quorate_node::config::Automation;
-use quorate_node::execute::work::Worker;
+use quorate_node::control::Worker;
 use quorate_node::journal::JournalHalt;
 use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;

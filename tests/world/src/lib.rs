@@ -1,6 +1,8 @@
 //! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
+pub mod golden;
 mod restore;
+pub mod snapshot;
 pub mod state_file;
 
 use std::path::{Path, PathBuf};

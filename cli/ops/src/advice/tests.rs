@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_proto::pb::v1::ServiceState;
 use quorate_proto::planner::{Operation, Reason, plan};
+use quorate_world::golden;
 
 use self::scene::Scene;
 
@@ -31,51 +32,18 @@ fn in_package(path: &str) -> PathBuf {
 }
 
 fn scripts() -> Vec<(PathBuf, String)> {
-    let paths = fs::read_dir(in_package("tests/scripts")).unwrap().map(|it| it.unwrap().path());
-    paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+    golden::scripts(&in_package("tests/scripts"))
 }
 
 /// Returns the lines of `script` without its answers, each with the state that it describes.
 fn questions(script: &str) -> Vec<(&str, Option<Scene>)> {
-    let (mut base, mut questions) = ("", Vec::new());
-    for line in script.lines().filter(|line| !line.starts_with("  ")) {
-        let scene = if let Some(state) = line.strip_prefix("> ") {
-            base = state;
-            Some(Scene::parse(state))
-        } else if let Some(changes) = line.strip_prefix("+ ") {
-            Some(Scene::parse(&format!("{base}; {changes}")))
-        } else {
-            assert!(line.is_empty() || line.starts_with('#'), "neither state nor comment: {line}");
-            None
-        };
-        questions.push((line, scene));
-    }
-    questions
+    let questions = golden::questions(script).into_iter();
+    questions.map(|(line, state)| (line, state.map(|it| Scene::parse(&it)))).collect()
 }
 
 #[test]
 fn the_commands_conclude_what_the_golden_scripts_say() {
-    for (path, script) in scripts() {
-        let mut lines = Vec::new();
-        for (line, scene) in questions(&script) {
-            lines.push(line.to_owned());
-            lines.extend(scene.iter().flat_map(report::of).map(|answer| format!("  {answer}")));
-        }
-        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-            fs::write(&path, lines.join("\n") + "\n").unwrap();
-            continue;
-        }
-        let golden = Vec::from_iter(script.lines());
-        for at in 0..lines.len().max(golden.len()) {
-            assert_eq!(
-                lines.get(at).map(String::as_str),
-                golden.get(at).copied(),
-                "{}:{}: if the change is meant, set UPDATE_GOLDENFILES=1 and review the diff",
-                path.display(),
-                at + 1
-            );
-        }
-    }
+    golden::assert_answers(&in_package("tests/scripts"), |state| report::of(&Scene::parse(state)));
 }
 
 #[test]

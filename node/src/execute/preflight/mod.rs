@@ -10,7 +10,7 @@ mod poll;
 mod remember;
 mod requests;
 mod stamp;
-pub(super) mod start;
+pub(crate) mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -93,7 +93,7 @@ impl Brake {
     }
 
     /// Marks or unmarks the member's data, as `view` says.
-    pub(super) async fn mark(&self, view: &View) {
+    pub(crate) async fn mark(&self, view: &View) {
         if let Some(marker) = &self.marker {
             let own = self.adapters.agent().readings().and_then(|readings| readings.own());
             Box::pin(marker.check(view, own)).await;

@@ -4,8 +4,8 @@
 //!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
 //! * The `adapter`: `reading`, `session`, `cause`, `members`, `has_data`, `directories` and `disk`;
-//!   `known_files`, `file_watch` and `later_term`; `limit`, `examine` and `declare`; `join`, `relist` and
-//!   `followed`; `restart`.
+//!   `known_files`, `file_watch` and `later_term`; `limit`, `examine` and `declare`; `join`, `starts` and
+//!   `relist`; `restart`.
 
 mod adapter;
 mod by_hand;
@@ -17,7 +17,6 @@ mod event;
 mod examine;
 mod file_watch;
 mod flush;
-mod followed;
 mod has_data;
 mod init;
 mod installation;

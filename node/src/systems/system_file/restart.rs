@@ -40,25 +40,6 @@ impl Data {
 }
 
 impl FileAdapter {
-    /// Runs `after_start` once for each run of the member, whoever has started it.
-    pub(super) async fn follow_starts(&self) {
-        let Some(script) = &self.here.file.after_start else { return };
-        let mut done = None;
-        loop {
-            tokio::time::sleep(AGAIN).await;
-            let Ok(run) = self.service.running().await else { continue };
-            let run = run.map(|run| run.to_string());
-            if run.is_none() {
-                done = None;
-            } else if run != done && self.agent.is_armed() && self.own.confirms_health(LOOK).await {
-                match self.run(Some(script), &self.values(), None).await {
-                    Ok(()) => done = run,
-                    Err(why) => tracing::warn!(why, "the step is repeated"),
-                }
-            }
-        }
-    }
-
     /// Returns whether another member holds data. If only an unread one may, the log decides.
     async fn cluster_has_data(&self) -> bool {
         let best = self.agent.cluster_readings().await.ok().and_then(|all| {

@@ -6,7 +6,7 @@ use quorate_attest::start::StartKind;
 
 use super::adapter::{FileAdapter, PATIENCE};
 use super::pending::Pending;
-use crate::action::role::Starts;
+use crate::action::starts::{AfterStart, StartProfile, Starts};
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -21,8 +21,9 @@ impl Starts for FileAdapter {
         self.here.file.alone.new_history
     }
 
-    async fn tend_member(&self) {
-        tokio::join!(Box::pin(self.follow_rejoins()), Box::pin(self.follow_starts()));
+    fn profile(&self) -> StartProfile<'_> {
+        let after_start = self.here.file.after_start.is_some().then_some::<&dyn AfterStart>(self);
+        StartProfile { after_start, list: self.kept_list() }
     }
 
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
@@ -52,5 +53,12 @@ impl Starts for FileAdapter {
         }
         self.start_unless_running().await?;
         Box::pin(self.enter(&donor.values, None)).await
+    }
+}
+
+#[async_trait]
+impl AfterStart for FileAdapter {
+    async fn after_start(&self) -> Result<(), String> {
+        self.run(self.here.file.after_start.as_ref(), &self.values(), None).await
     }
 }

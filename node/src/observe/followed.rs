@@ -3,8 +3,12 @@
 
 use std::path::Path;
 
+use quorate_attest::history::History;
+use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_platform::state_file::{Body, Forget, Format, Header};
+
+use super::agent_state::AgentState;
 
 const FILE: Format<Followed, Forget> = Format::new(
     "system.list",
@@ -15,7 +19,7 @@ const FILE: Format<Followed, Forget> = Format::new(
 
 /// Later states compare higher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Followed {
+pub(crate) enum Followed {
     Nothing,
     /// An update has begun, so the member may run with another list than its configuration has.
     Updating,
@@ -23,12 +27,31 @@ pub(super) enum Followed {
     Rejoin(FencingToken),
 }
 
+impl AgentState {
+    /// Returns the state of a member that has followed every rejoin of `cluster`; `None` without a log.
+    pub(crate) fn newest_rejoin(&self, cluster: &ClusterId) -> Option<Followed> {
+        Some(Followed::newest(self.view().history()?, cluster))
+    }
+}
+
 impl Followed {
-    pub(super) fn read(data_dir: &Path) -> Self {
+    /// Returns the state of a member that has followed every rejoin in `log`.
+    pub(crate) fn newest(log: &History, cluster: &ClusterId) -> Self {
+        let known = log.cluster(cluster).into_iter();
+        let tokens = known.flat_map(|known| known.standing.readmitted.values()).map(|it| it.token);
+        tokens.max().map_or(Self::Nothing, Self::Rejoin)
+    }
+
+    /// Returns whether the member, one of `living` members, has yet to reach this state.
+    pub(crate) fn is_missed(self, living: usize, data_dir: &Path) -> bool {
+        living > 1 && Self::read(data_dir) < self
+    }
+
+    pub(crate) fn read(data_dir: &Path) -> Self {
         FILE.inside(data_dir).read().unwrap_or(Self::Nothing)
     }
 
-    pub(super) fn write(self, data_dir: &Path) -> Result<(), String> {
+    pub(crate) fn write(self, data_dir: &Path) -> Result<(), String> {
         FILE.inside(data_dir).write(&self).map_err(|why| why.to_string())
     }
 
@@ -57,9 +80,9 @@ mod tests {
 
     #[test]
     fn the_frozen_files_open() {
-        let frozen = include_bytes!("../../../tests/fixtures/state-files/system-list-v2");
+        let frozen = include_bytes!("../../tests/fixtures/state-files/system-list-v2");
         assert_frozen(&FILE, frozen);
-        assert_upgrades(&FILE, include_bytes!("../../../tests/fixtures/system-list-v1"), frozen);
+        assert_upgrades(&FILE, include_bytes!("../../tests/fixtures/system-list-v1"), frozen);
     }
 
     #[test]
