@@ -273,8 +273,7 @@ impl Agent {
         running.confirm_checks(&shared.adapters);
         running.answer_inspections(&config, &shared, link.clone());
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed.clone());
-        let probe = config.probe.own.clone();
-        running.work(shared.executor(&config, nonce), (stopper, probe), link.clone(), identity);
+        running.work(shared.executor(&config, nonce), stopper, link.clone(), identity);
         running.schedule_backups(&config, &shared, link);
         let monitor = {
             let (cut_off, fenced) = running.fences(&config, &shared.adapters, &probed);

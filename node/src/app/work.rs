@@ -13,13 +13,12 @@ use crate::execute::report::Reporter;
 use crate::gate::stopper::Stopper;
 use crate::host::identity::HostIdentity;
 use crate::log::link::Link;
-use crate::probe::Probe;
 
 impl Running {
     pub(super) fn work(
         &mut self,
         executor: Executor,
-        (stopper, _): (Stopper, Option<Probe>),
+        stopper: Stopper,
         link: Link,
         identity: HostIdentity,
     ) {
