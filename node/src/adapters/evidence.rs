@@ -9,8 +9,7 @@ use quorate_attest::id::{Digest, MemberId, Word};
 use crate::host::program::Program;
 use crate::remediations::ban::evidence::chain::Chain;
 use crate::remediations::ban::evidence::{EvidenceTable, Format, Offence, hook, invalid};
-use crate::systems::cometbft::CometBft;
-use crate::systems::neo::evidence::Neo;
+use crate::systems::{cometbft, neo};
 use crate::transport::AccessInvalid;
 
 /// The file in the agent's data directory that lists the offences it has voted on.
@@ -18,8 +17,7 @@ pub(crate) const OFFENCES_FILE: &str = "offences.json";
 
 #[derive(Debug, Clone)]
 enum Verifier {
-    Neo(Chain<Neo>),
-    CometBft(Chain<CometBft>),
+    Chain(Chain),
     Hook(Program),
 }
 
@@ -41,8 +39,10 @@ impl EvidenceCheck {
         table.check_keys()?;
         let keys = table.validators().collect();
         let verifier = match table.format {
-            Format::Neo => Verifier::Neo(Chain::new(table, base)?),
-            Format::Cometbft => Verifier::CometBft(Chain::new(table, base)?),
+            Format::Neo => Verifier::Chain(Chain::new(&neo::evidence::PROTOCOL, table, base)?),
+            Format::Cometbft => {
+                Verifier::Chain(Chain::new(&cometbft::evidence::PROTOCOL, table, base)?)
+            }
             Format::Exec => {
                 let command = table.command.filter(|command| !command.is_empty());
                 let why = "list the program that verifies evidence, and its arguments";
@@ -58,7 +58,7 @@ impl EvidenceCheck {
     pub(super) const fn program(&self) -> Option<&Program> {
         match &self.verifier {
             Verifier::Hook(program) => Some(program),
-            Verifier::Neo(_) | Verifier::CometBft(_) => None,
+            Verifier::Chain(_) => None,
         }
     }
 
@@ -73,10 +73,7 @@ impl EvidenceCheck {
         let content = content.filter(|content| Digest::of(content) == *digest);
         let missing = "no coordinator returned the evidence; use `quorate evidence submit`";
         match &self.verifier {
-            Verifier::Neo(chain) => chain.verify(target, content.ok_or(missing)?, deadline).await,
-            Verifier::CometBft(chain) => {
-                chain.verify(target, content.ok_or(missing)?, deadline).await
-            }
+            Verifier::Chain(chain) => chain.verify(target, content.ok_or(missing)?, deadline).await,
             Verifier::Hook(program) => {
                 hook::ask(program, target, (digest, content), deadline).await
             }

@@ -8,12 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::Word;
 use serde::Deserialize;
 
-use super::{BanAdapter, BanList, EntryState, Lists, WriteFailed};
+use super::BanProcedure;
 use crate::action::Adapter;
+use crate::action::step::StepError;
+use crate::action::system::System;
+use crate::member::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
@@ -32,7 +35,22 @@ pub(crate) fn build(
     let access = table.take_access(site)?;
     let config: HttpBanConfig = table.clone().read()?;
     let list = HttpBanList { list: table.http_url(&config.url, &access)? };
-    Ok(Arc::new(BanAdapter::new(list)))
+    let mut bans = Enforcement::new(Arc::new(list), Naming::Entry(entry));
+    bans.patience = Some(Duration::from_millis(400));
+    let system = System {
+        name: "http ban list",
+        gaps: &["the agent cannot check that the member really refuses a listed peer"],
+        procedures: vec![BanProcedure::adapter(bans, Peers::of(site, &table))],
+        ..System::default()
+    };
+    Ok(system.adapter())
+}
+
+fn entry(target: &str) -> Result<&str, &'static str> {
+    match target {
+        "." | ".." => Err("a URL cannot hold this entry; name a peer"),
+        entry => Ok(entry),
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -48,46 +66,24 @@ struct Answer {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl BanList for HttpBanList {
-    fn about(&self) -> (String, Vec<String>) {
-        let gap = "the agent cannot check that the member really refuses a listed peer";
-        ("http ban list".into(), vec![gap.into()])
-    }
-
-    fn entry(&self, target: &Word) -> Result<String, String> {
-        match target.as_str() {
-            "." | ".." => Err("a URL cannot hold this entry; name a peer".into()),
-            entry => Ok(entry.to_owned()),
-        }
-    }
-
-    fn patience(&self) -> Duration {
-        Duration::from_millis(400)
-    }
-
-    async fn read(&self) -> Result<Lists, String> {
+    async fn read(&self) -> Result<Listing, String> {
         let answer = self.list.request("GET", &[], b"").await.map_err(|e| e.to_string())?;
         if answer.status != 200 {
             return Err(format!("the list answers {}", answer.status));
         }
         let list: Answer = serde_json::from_slice(&answer.body).map_err(|e| e.to_string())?;
-        Ok(Lists { banned: list.banned, allowed: None })
+        Ok(Listing::of(list.banned))
     }
 
-    async fn write(
-        &self,
-        entry: &str,
-        wanted: EntryState,
-        _now: &Lists,
-        _before: &Lists,
-    ) -> Result<(), WriteFailed> {
-        let method = match wanted {
-            EntryState::Banned => "PUT",
-            EntryState::Free => "DELETE",
-        };
-        match self.list.child(entry).request(method, &[], b"").await {
-            Ok(answer) if answer.is_ok() => Ok(()),
-            Ok(answer) => Err(WriteFailed::Refused(format!("the list answered {}", answer.status))),
-            Err(failure) => Err(WriteFailed::Unknown(failure.to_string())),
+    async fn write(&self, change: &Change<'_>) -> Result<(), StepError> {
+        let method = if change.wanted == Wanted::Free { "DELETE" } else { "PUT" };
+        for entry in change.entries {
+            let answer = self.list.child(entry).request(method, &[], b"").await;
+            let answer = answer.map_err(|failure| StepError::Unknown(failure.to_string()))?;
+            if !answer.is_ok() {
+                return Err(StepError::Failed(format!("the list answered {}", answer.status)));
+            }
         }
+        Ok(())
     }
 }

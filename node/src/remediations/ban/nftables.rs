@@ -10,15 +10,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_attest::id::Word;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::WriteFailed;
-use super::address::{AddressBan, Addresses, BlockedAddresses, Blocker, Members, MembersConfig};
+use super::BanProcedure;
 use crate::action::Adapter;
+use crate::action::step::StepError;
+use crate::action::system::System;
 use crate::host::program::{Program, Stdout};
+use crate::member::addresses::{AddressRules, MembersConfig};
+use crate::member::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::member::site::Site;
+use crate::observe::peers::Peers;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The chains, named after their hooks, each with the peer's address in a packet.
@@ -51,8 +54,9 @@ struct NftablesConfig {
 /// Builds the adapter. It does not run `nft`, so an agent starts without it.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let NftablesConfig { members, mut ports, command, table: name } = table.clone().read()?;
-    let members = Members::new(site, &table, members)?;
-    ports.extend(members.ports());
+    let mut rules = AddressRules::new(site.member, members)
+        .map_err(|(value, why)| table.refuse("members", value, why))?;
+    ports.extend(rules.members.values().flatten().filter_map(|endpoint| endpoint.port));
     if ports.is_empty() || ports.contains(&0) {
         let why = "list the P2P ports (1 to 65535) here, or in `members` as HOST:PORT";
         return Err(table.refuse("ports", format!("{:?}", Vec::from_iter(ports)), why));
@@ -72,8 +76,16 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         return Err(table.refuse("table", name, why));
     }
     let owner = format!("{}/{}", site.cluster, site.member);
-    let blocker = Nftables { program, name, owner, ports };
-    Ok(Arc::new(AddressBan { blocker, members }))
+    (rules.ports, rules.target_bytes_max) = (Some(ports.clone()), COMMENT_BYTES_MAX);
+    let list = Arc::new(Nftables { program, name, owner, ports });
+    let bans = Enforcement { is_remote: false, ..Enforcement::new(list, Naming::Addresses(rules)) };
+    let system = System {
+        name: "nftables",
+        gaps: &["it blocks addresses, not keys: the peer can move, and others can relay for it"],
+        procedures: vec![BanProcedure::adapter(bans, Peers::of(site, &table))],
+        ..System::default()
+    };
+    Ok(system.adapter())
 }
 
 #[derive(Debug)]
@@ -102,11 +114,11 @@ impl Nftables {
 
     async fn list(&self, what: &str) -> Result<Vec<Value>, String> {
         #[derive(Deserialize)]
-        struct Listing {
+        struct Objects {
             nftables: Vec<Value>,
         }
         let output = self.run(&["--json", &format!("list {what}")]).await?;
-        let listing: Listing = serde_json::from_slice(&output).map_err(|error| {
+        let listing: Objects = serde_json::from_slice(&output).map_err(|error| {
             format!("cannot read the output of {}: {error}; check `command`", self.program.name())
         })?;
         Ok(listing.nftables)
@@ -142,21 +154,6 @@ impl Nftables {
         lines.join("\n")
     }
 
-    /// Removes `addresses`, and adds them again with `options` if there are any.
-    async fn write(&self, addresses: &Addresses, options: Option<&str>) -> Result<(), WriteFailed> {
-        let mut script = self.install();
-        for ip in addresses {
-            let [(v4, ..), (v6, ..)] = SETS;
-            let set = format!("element inet {} {}", self.name, if ip.is_ipv4() { v4 } else { v6 });
-            // Deleting a missing element is an error, and adding an existing one keeps its timeout.
-            let _infallible = write!(script, "\nadd {set} {{ {ip} }}\ndelete {set} {{ {ip} }}");
-            if let Some(options) = options {
-                let _infallible = write!(script, "\nadd {set} {{ {ip} {options} }}");
-            }
-        }
-        self.run(&[&script]).await.map(drop).map_err(WriteFailed::Refused)
-    }
-
     /// Returns whether the listed table drops packets as configured.
     fn is_intact(&self, listing: &[Value]) -> Result<bool, String> {
         let rules = listing.iter().filter_map(|object| object["rule"]["comment"].as_str());
@@ -182,57 +179,43 @@ fn elements<'a>(listing: &'a [Value], name: &'a str) -> impl Iterator<Item = &'a
     sets.filter_map(|set| set["elem"].as_array()).flatten()
 }
 
-fn banned(element: &Value) -> Option<(IpAddr, Option<String>)> {
-    let ip = element.as_str().or_else(|| element["elem"]["val"].as_str())?;
-    Some((ip.parse().ok()?, element["elem"]["comment"].as_str().map(str::to_owned)))
-}
-
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Blocker for Nftables {
-    fn about(&self) -> (String, Vec<String>) {
-        let gap = "it blocks addresses, not keys: the peer can move, and others can relay for it";
-        ("nftables".into(), vec![gap.into()])
-    }
-
-    fn is_remote(&self) -> bool {
-        false
-    }
-
-    fn check(&self, target: &Word, ports: &[u16]) -> Result<(), String> {
-        if let Some(port) = ports.iter().find(|port| !self.ports.contains(port)) {
-            return Err(format!("{port} is not a P2P port; omit it, or add it to `ports`"));
-        }
-        if target.as_str().len() > COMMENT_BYTES_MAX {
-            return Err(format!("it is longer than {COMMENT_BYTES_MAX} bytes; use the IP address"));
-        }
-        Ok(())
-    }
-
-    async fn blocked(&self) -> Result<BlockedAddresses, String> {
+impl BanList for Nftables {
+    async fn read(&self) -> Result<Listing, String> {
+        let mut found = Listing::default();
         let tables = self.list("tables inet").await?;
         if !tables.iter().any(|object| object["table"]["name"] == self.name.as_str()) {
-            return Ok(BlockedAddresses::new());
+            return Ok(found);
         }
-        let listing = self.list(&format!("table inet {}", self.name)).await?;
-        if !self.is_intact(&listing)? {
-            return Ok(BlockedAddresses::new());
+        let objects = self.list(&format!("table inet {}", self.name)).await?;
+        if !self.is_intact(&objects)? {
+            return Ok(found);
         }
-        Ok(SETS.iter().flat_map(|(set, ..)| elements(&listing, set)).filter_map(banned).collect())
+        for element in SETS.iter().flat_map(|(set, ..)| elements(&objects, set)) {
+            let ip = element.as_str().or_else(|| element["elem"]["val"].as_str());
+            let Some(ip) = ip.and_then(|ip| ip.parse::<IpAddr>().ok()) else { continue };
+            let label = element["elem"]["comment"].as_str();
+            found.labels.extend(label.map(|label| (ip.to_string(), label.to_owned())));
+            found.banned.insert(ip.to_string());
+        }
+        Ok(found)
     }
 
-    async fn block(
-        &self,
-        addresses: &Addresses,
-        target: &Word,
-        seconds: u64,
-    ) -> Result<(), WriteFailed> {
-        // The target was parsed as a member id or an address, so it contains no quote.
-        let options = format!("timeout {}s comment \"{target}\"", seconds.min(TIMEOUT_SECONDS_MAX));
-        self.write(addresses, Some(&options)).await
-    }
-
-    async fn unblock(&self, addresses: &Addresses) -> Result<(), WriteFailed> {
-        self.write(addresses, None).await
+    async fn write(&self, change: &Change<'_>) -> Result<(), StepError> {
+        let mut script = self.install();
+        for ip in change.addresses() {
+            let [(v4, ..), (v6, ..)] = SETS;
+            let set = format!("element inet {} {}", self.name, if ip.is_ipv4() { v4 } else { v6 });
+            // Deleting a missing element is an error, and adding an existing one keeps its timeout.
+            let _infallible = write!(script, "\nadd {set} {{ {ip} }}\ndelete {set} {{ {ip} }}");
+            if let Wanted::Banned { seconds } = change.wanted {
+                // The target was parsed as a member id or an address, so it contains no quote.
+                let (seconds, target) = (seconds.min(TIMEOUT_SECONDS_MAX), change.target);
+                let options = format!("timeout {seconds}s comment \"{target}\"");
+                let _infallible = write!(script, "\nadd {set} {{ {ip} {options} }}");
+            }
+        }
+        self.run(&[&script]).await.map(drop).map_err(StepError::Failed)
     }
 }

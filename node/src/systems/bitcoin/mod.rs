@@ -8,18 +8,19 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
-use quorate_attest::id::Word;
 use quorate_platform::file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::action::Adapter;
+use crate::action::step::StepError;
+use crate::action::system::System;
+use crate::member::addresses::{AddressRules, MembersConfig};
+use crate::member::ban::{BanList, Change, Enforcement, Listing, Moment, Naming, Passage, Wanted};
 use crate::member::site::Site;
-use crate::remediations::ban::WriteFailed;
-use crate::remediations::ban::address::{
-    AddressBan, Addresses, BlockedAddresses, Blocker, Members, MembersConfig,
-};
+use crate::observe::peers::Peers;
+use crate::remediations::ban::BanProcedure;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
@@ -51,8 +52,17 @@ pub(crate) fn build(
         ));
     }
     let cookie_file = cookie_file.map(|file| site.path(&file));
-    let blocker = Node { url: table.http_url(&url, &access)?, cookie_file };
-    Ok(Arc::new(AddressBan { blocker, members: Members::new(site, &table, members)? }))
+    let node = Node { url: table.http_url(&url, &access)?, cookie_file };
+    let rules = AddressRules::new(site.member, members)
+        .map_err(|(value, why)| table.refuse("members", value, why))?;
+    let bans = Enforcement::new(Arc::new(node), Naming::Addresses(rules));
+    let system = System {
+        name: "setban RPC",
+        gaps: &["the node exempts its manual (addnode) and allow-listed (noban) peers from bans"],
+        procedures: vec![BanProcedure::adapter(bans, Peers::of(site, &table))],
+        ..System::default()
+    };
+    Ok(system.adapter())
 }
 
 #[derive(Debug)]
@@ -63,10 +73,10 @@ struct Node {
 
 impl Node {
     /// Builds the `authorization` header from the cookie, which changes at every start of the node.
-    fn cookie(&self) -> Result<Option<Zeroizing<String>>, WriteFailed> {
+    fn cookie(&self) -> Result<Option<Zeroizing<String>>, StepError> {
         let Some(path) = &self.cookie_file else { return Ok(None) };
         let cookie = file::read_text(path, file::LINE_BYTES_MAX).map_err(|error| {
-            WriteFailed::Refused(format!(
+            StepError::Failed(format!(
                 "cannot read {}: {error}; check that the node runs and the agent may read the file",
                 path.display()
             ))
@@ -76,7 +86,7 @@ impl Node {
         Ok(Some(Zeroizing::new(format!("Basic {}", *encoded))))
     }
 
-    async fn call(&self, method: &str, params: Value) -> Result<Value, WriteFailed> {
+    async fn call(&self, method: &str, params: Value) -> Result<Value, StepError> {
         let body = json!({ "jsonrpc": "1.0", "id": "quorate", "method": method, "params": params });
         let (body, cookie) = (body.to_string(), self.cookie()?);
         let mut headers = vec![("content-type", "application/json")];
@@ -84,27 +94,27 @@ impl Node {
         let describe = |cause: &str| format!("{method} at {}: {cause}", self.url.shown("http"));
         let answer = self.url.request("POST", &headers, body.as_bytes()).await;
         let answer =
-            answer.map_err(|failure| WriteFailed::Unknown(describe(&failure.to_string())))?;
+            answer.map_err(|failure| StepError::Unknown(describe(&failure.to_string())))?;
         if matches!(answer.status, 401 | 403) {
             let cause = "access denied; check the credentials, rpcallowip and rpcwhitelist";
-            return Err(WriteFailed::Refused(describe(cause)));
+            return Err(StepError::Failed(describe(cause)));
         }
         // Errors come with the status 404 or 500 and a JSON body.
         let reply: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match (reply["error"]["message"].as_str(), reply.get("result")) {
-            (Some(message), _) => Err(WriteFailed::Refused(describe(message))),
+            (Some(message), _) => Err(StepError::Failed(describe(message))),
             (None, Some(result)) => Ok(result.clone()),
             (None, None) => {
                 let cause =
                     format!("status {} without a JSON-RPC reply; check `url`", answer.status);
-                Err(WriteFailed::Unknown(describe(&cause)))
+                Err(StepError::Unknown(describe(&cause)))
             }
         }
     }
 
     /// Calls a method that lists objects, and returns the string `field` of each.
     async fn list(&self, method: &str, field: &str) -> Result<Vec<String>, String> {
-        let result = self.call(method, json!([])).await.map_err(WriteFailed::into_cause)?;
+        let result = self.call(method, json!([])).await.map_err(|why| why.to_string())?;
         let objects = result.as_array().ok_or_else(|| format!("{method} returned no list"))?;
         Ok(objects.iter().filter_map(|it| it[field].as_str().map(str::to_owned)).collect())
     }
@@ -126,50 +136,36 @@ fn single(entry: &str) -> Option<IpAddr> {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Blocker for Node {
-    fn about(&self) -> (String, Vec<String>) {
-        let gap = "the node exempts its manual (addnode) and allow-listed (noban) peers from bans";
-        ("setban RPC".into(), vec![gap.into()])
-    }
-
-    fn is_remote(&self) -> bool {
-        true
-    }
-
-    async fn blocked(&self) -> Result<BlockedAddresses, String> {
+impl BanList for Node {
+    async fn read(&self) -> Result<Listing, String> {
         let entries = self.list("listbanned", "address").await?;
-        Ok(entries.iter().filter_map(|entry| Some((single(entry)?, None))).collect())
+        Ok(Listing::of(entries.iter().filter_map(|it| Some(single(it)?.to_string())).collect()))
     }
 
-    async fn connected(&self) -> Result<Addresses, String> {
+    async fn write(&self, change: &Change<'_>) -> Result<(), StepError> {
+        for ip in change.addresses() {
+            if let Wanted::Banned { seconds } = change.wanted {
+                self.call("setban", json!([subnet(ip), "add", seconds])).await?;
+            } else if let Err(failed) = self.call("setban", json!([subnet(ip), "remove"])).await {
+                // The node refuses to remove a ban that has just expired.
+                let now = self.read().await.map_err(StepError::Unknown)?;
+                if now.banned.contains(&ip.to_string()) {
+                    return Err(failed);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn passage(&self, moment: Moment) -> Result<Passage, String> {
+        if moment == Moment::Before {
+            return Ok(Passage::Unchecked);
+        }
         let peers = self.list("getpeerinfo", "addr").await?;
         let ip = |peer: &String| {
             peer.parse::<SocketAddr>().map(|it| it.ip()).or_else(|_| peer.parse::<IpAddr>()).ok()
         };
-        Ok(peers.iter().filter_map(ip).map(|ip| ip.to_canonical()).collect())
-    }
-
-    async fn block(
-        &self,
-        addresses: &Addresses,
-        _target: &Word,
-        seconds: u64,
-    ) -> Result<(), WriteFailed> {
-        for ip in addresses {
-            self.call("setban", json!([subnet(*ip), "add", seconds])).await?;
-        }
-        Ok(())
-    }
-
-    async fn unblock(&self, addresses: &Addresses) -> Result<(), WriteFailed> {
-        for ip in addresses {
-            // The node refuses to remove a ban that has just expired.
-            if let Err(failed) = self.call("setban", json!([subnet(*ip), "remove"])).await
-                && self.blocked().await.map_err(WriteFailed::Unknown)?.contains_key(ip)
-            {
-                return Err(failed);
-            }
-        }
-        Ok(())
+        let connected = peers.iter().filter_map(ip).map(|ip| ip.to_canonical().to_string());
+        Ok(Passage::Connected(connected.collect()))
     }
 }

@@ -1,7 +1,7 @@
 //! Bitcoin Core's profile.
 
+use crate::member::ban;
 use crate::profile::Profile;
-use crate::remediations::ban;
 
 pub(crate) fn profile() -> Profile {
     Profile {

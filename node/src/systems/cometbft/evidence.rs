@@ -4,7 +4,6 @@
 //! stores its last vote before it sends it, so an honest one never signs such a pair, even after a
 //! restart. The voting powers and the time beside the votes are not signed, and are ignored.
 
-use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
 use curve25519_dalek::edwards::CompressedEdwardsY;
 use curve25519_dalek::{EdwardsPoint, Scalar};
@@ -16,9 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256, Sha512};
 
-use crate::probe::json_rpc;
-use crate::remediations::ban::evidence::chain::Protocol;
-use crate::transport::HttpAddress;
+use crate::member::evidence::{Protocol, Tip};
 
 /// The vote types prevote and precommit.
 const VOTE_TYPES: [i32; 2] = [1, 2];
@@ -27,50 +24,60 @@ const ADDRESS_BYTES: usize = 20;
 /// The `type` of a duplicate vote among a block's evidence.
 const DUPLICATE_VOTE: &str = "tendermint/DuplicateVoteEvidence";
 
-#[derive(Debug, Clone)]
+pub(crate) const PROTOCOL: Protocol = Protocol {
+    key: |text| key(text).map(|key| key.to_bytes().into()),
+    tip_calls: || vec![("status", json!({}))],
+    tip,
+    conflict,
+};
+
 pub(crate) struct CometBft;
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Protocol for CometBft {
-    type Key = VerifyingKey;
-    type ChainId = String;
-
-    fn key(text: &str) -> Result<VerifyingKey, &'static str> {
-        let bytes = Base64::decode_vec(text).ok().and_then(|it| <[u8; 32]>::try_from(it).ok());
-        let key = bytes.and_then(|bytes| VerifyingKey::from_bytes(&bytes).ok());
-        key.filter(|key| !key.is_weak())
-            .ok_or("an Ed25519 public key in base64, like `pub_key.value` in genesis.json")
+impl CometBft {
+    pub(super) fn key(text: &str) -> Result<VerifyingKey, &'static str> {
+        key(text)
     }
 
-    async fn tip(rpc: &HttpAddress) -> Result<(String, u64), String> {
-        let status = json_rpc(rpc, "status", &json!({})).await.map_err(|why| why.to_string())?;
-        let chain = status["node_info"]["network"].as_str().map(str::to_owned);
-        let height = status["sync_info"]["latest_block_height"].as_str();
-        let height = height.and_then(|height| height.parse::<u64>().ok());
-        chain.zip(height).ok_or_else(|| "it reports no chain id or height".to_owned())
+    #[cfg(test)]
+    pub(super) fn conflict(evidence: &str, key: &VerifyingKey, chain: &str) -> Result<u64, String> {
+        conflict(evidence, key.as_bytes(), chain)
     }
+}
 
-    /// Of several duplicate votes by `key`, the newest counts.
-    fn conflict(evidence: &str, key: &VerifyingKey, chain: &String) -> Result<u64, String> {
-        let (mut all, signer) = (duplicates(evidence.as_bytes())?, address(key));
-        if all.len() > 1 {
-            all.retain(|votes| votes.signer() == signer);
-            if all.is_empty() {
-                return Err("its duplicate votes are of other validators than the target".into());
-            }
+/// Parses a validator's public key, or describes the expected form.
+pub(super) fn key(text: &str) -> Result<VerifyingKey, &'static str> {
+    let bytes = Base64::decode_vec(text).ok().and_then(|it| <[u8; 32]>::try_from(it).ok());
+    let key = bytes.and_then(|bytes| VerifyingKey::from_bytes(&bytes).ok());
+    key.filter(|key| !key.is_weak())
+        .ok_or("an Ed25519 public key in base64, like `pub_key.value` in genesis.json")
+}
+
+fn tip(results: &[Value]) -> Option<Tip> {
+    let status = results.first()?;
+    let height = status["sync_info"]["latest_block_height"].as_str()?.parse().ok()?;
+    Some(Tip { chain: status["node_info"]["network"].as_str()?.to_owned(), height })
+}
+
+/// Of several duplicate votes by `key`, the newest counts.
+fn conflict(evidence: &str, key: &[u8], chain: &str) -> Result<u64, String> {
+    let key = &VerifyingKey::try_from(key).map_err(|why| why.to_string())?;
+    let (mut all, signer) = (duplicates(evidence.as_bytes())?, address(key));
+    if all.len() > 1 {
+        all.retain(|votes| votes.signer() == signer);
+        if all.is_empty() {
+            return Err("its duplicate votes are of other validators than the target".into());
         }
-        let (mut newest, mut refusal) = (None, None);
-        for votes in &all {
-            match votes.verify(key, chain) {
-                Ok(height) => newest = newest.max(Some(height)),
-                Err(why) => refusal = refusal.or(Some(why)),
-            }
-        }
-        let none = "it holds no duplicate vote; submit the block that has committed the evidence, \
-                    which is later than the votes";
-        newest.ok_or_else(|| refusal.unwrap_or_else(|| none.to_owned()))
     }
+    let (mut newest, mut refusal) = (None, None);
+    for votes in &all {
+        match votes.verify(key, chain) {
+            Ok(height) => newest = newest.max(Some(height)),
+            Err(why) => refusal = refusal.or(Some(why)),
+        }
+    }
+    let none = "it holds no duplicate vote; submit the block that has committed the evidence, \
+                which is later than the votes";
+    newest.ok_or_else(|| refusal.unwrap_or_else(|| none.to_owned()))
 }
 
 /// Returns each duplicate vote of an answer in a canonical form, which is the same on every node and

@@ -10,14 +10,13 @@ use std::path::Path;
 use quorate_platform::file;
 use serde::Deserialize;
 
-use super::CometBft;
+use super::evidence;
 use super::profile::NAME;
 use super::settings::Settings;
 use crate::profile::{
     FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, array, chain,
     quoted, shipped,
 };
-use crate::remediations::ban::evidence::chain::Protocol as _;
 
 pub(super) const HOME: &str = "--cometbft-home";
 pub(super) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml");
@@ -184,7 +183,7 @@ fn check(settings: &Settings, member: &SystemMember, is_validator: bool) -> Vec<
 }
 
 fn parse_key(text: &str) -> Result<String, String> {
-    CometBft::key(text).map(|_| text.to_owned()).map_err(|form| format!("expected {form}"))
+    evidence::key(text).map(|_| text.to_owned()).map_err(|form| format!("expected {form}"))
 }
 
 /// Returns the public key in the node's key file, unless the node uses a remote signer.

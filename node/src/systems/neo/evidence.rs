@@ -8,57 +8,46 @@
 //! A Commit holds only the validator's signature of a block, and ECDSA signatures of one block can
 //! differ. [`signed_points`] tells whether two of them are of the same block without knowing the block.
 
-use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
 use p256::ecdsa::{Signature, VerifyingKey};
 use p256::{ProjectivePoint, PublicKey};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::message::{Body, Message, Payload};
-use crate::probe::json_rpc;
-use crate::remediations::ban::evidence::chain::Protocol;
-use crate::transport::HttpAddress;
+use crate::member::evidence::{Protocol, Tip};
 
-#[derive(Debug, Clone)]
-pub(crate) struct Neo;
+/// Its chain id is the network magic.
+pub(crate) const PROTOCOL: Protocol = Protocol {
+    key,
+    tip_calls: || vec![("getversion", json!([])), ("getblockcount", json!([]))],
+    tip,
+    conflict,
+};
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Protocol for Neo {
-    type Key = VerifyingKey;
-    /// The network magic.
-    type ChainId = u32;
+fn key(text: &str) -> Result<Vec<u8>, &'static str> {
+    let key = HEX.decode(text.as_bytes()).ok();
+    let key = key.and_then(|bytes| VerifyingKey::from_sec1_bytes(&bytes).ok());
+    key.map(|key| key.to_sec1_bytes().into())
+        .ok_or("a secp256r1 public key in hex, as `neo-go wallet dump-keys` prints it")
+}
 
-    fn key(text: &str) -> Result<VerifyingKey, &'static str> {
-        let key = HEX.decode(text.as_bytes()).ok();
-        let key = key.and_then(|bytes| VerifyingKey::from_sec1_bytes(&bytes).ok());
-        key.ok_or("a secp256r1 public key in hex, as `neo-go wallet dump-keys` prints it")
-    }
+fn tip(results: &[Value]) -> Option<Tip> {
+    let [version, count] = results else { return None };
+    let magic = u32::try_from(version["protocol"]["network"].as_u64()?).ok()?;
+    Some(Tip { chain: magic.to_string(), height: count.as_u64()?.checked_sub(1)? })
+}
 
-    async fn tip(rpc: &HttpAddress) -> Result<(u32, u64), String> {
-        let params = json!([]);
-        let (version, count) = tokio::try_join!(
-            json_rpc(rpc, "getversion", &params),
-            json_rpc(rpc, "getblockcount", &params),
-        )
-        .map_err(|why| why.to_string())?;
-        let magic = version["protocol"]["network"].as_u64().and_then(|it| u32::try_from(it).ok());
-        let height = count.as_u64().and_then(|count| count.checked_sub(1));
-        magic.zip(height).ok_or_else(|| "it reports no network magic or height".to_owned())
-    }
-
-    fn conflict(evidence: &str, key: &VerifyingKey, magic: &u32) -> Result<u64, String> {
-        let words: Vec<&str> = evidence.split_whitespace().collect();
-        let [first, second] = words.as_slice() else {
-            let count = words.len();
-            return Err(format!(
-                "the evidence has {count} words, not two payloads in hex or base64"
-            ));
-        };
-        let (first, second) = (decode(first, "first")?, decode(second, "second")?);
-        double_commit([first.as_slice(), second.as_slice()], key, *magic)
-    }
+fn conflict(evidence: &str, key: &[u8], magic: &str) -> Result<u64, String> {
+    let key = VerifyingKey::from_sec1_bytes(key).map_err(|why| why.to_string())?;
+    let magic = magic.parse::<u32>().map_err(|why| why.to_string())?;
+    let words: Vec<&str> = evidence.split_whitespace().collect();
+    let [first, second] = words.as_slice() else {
+        let count = words.len();
+        return Err(format!("the evidence has {count} words, not two payloads in hex or base64"));
+    };
+    let (first, second) = (decode(first, "first")?, decode(second, "second")?);
+    double_commit([first.as_slice(), second.as_slice()], &key, magic)
 }
 
 /// Returns the evidence that two payloads of one key make, if they conflict. Their order does not matter.

@@ -9,11 +9,11 @@ mod forgery;
 pub(crate) mod nip86;
 pub(crate) mod nostream;
 pub(super) mod profile;
+mod relay;
 mod signature;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64ct::{Base64, Encoding as _};
@@ -22,13 +22,12 @@ use k256::schnorr::SigningKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tokio::sync::Mutex;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
+use crate::member::ban::{Moment, Passage, Refusal};
 use crate::member::site::Site;
-use crate::remediations::ban::Publication;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Access, HttpAddress, Stream, secret};
 pub(crate) use quorate_attest::hex;
@@ -38,23 +37,9 @@ const KIND_HTTP_AUTH: u16 = 27_235;
 /// NIP-78: data of an application; replaced by the next one, so that controls do not pile up.
 const KIND_CONTROL: u16 = 30_078;
 
-/// The limitation of an adapter that has neither an `evidence` nor a `flood` table.
-const NO_EVIDENCE: &str = "no evidence is configured: observers abstain, operators ban";
-
 /// A public key as relays write it: 64 lower-case hexadecimal digits.
 pub(crate) fn is_pubkey(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-}
-
-/// The key that the target `pubkey:<hex>` names.
-pub(crate) fn pubkey_of(target: &str) -> Result<String, String> {
-    match target.split_once(':') {
-        Some(("pubkey", key)) if is_pubkey(key) => Ok(key.to_owned()),
-        Some(("pubkey", _)) => Err("a key is 64 lower-case hexadecimal digits".into()),
-        Some(_) | None => {
-            Err("this relay bans publisher keys, `pubkey:<64 hex>`, not nodes".into())
-        }
-    }
 }
 
 pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
@@ -140,8 +125,6 @@ pub(crate) struct Control {
     /// The start of the `d` tags. Of events with the same tag and second a relay keeps only one, so
     /// each agent and connection has its own.
     tag: String,
-    /// Whether the relay stored a publication right before the last change, if that is known.
-    baseline: Arc<Mutex<Option<bool>>>,
 }
 
 type Socket = WebSocketStream<Stream>;
@@ -164,49 +147,27 @@ impl Control {
             .map_err(|why| table.refuse("control.relay", &config.relay, why))?;
         let tag = format!("quorate-control/{}/{}", site.cluster, site.member);
         let connections = config.connections.max(1);
-        Ok(Self { relay, key_file, connections, tag, baseline: Arc::default() })
+        Ok(Self { relay, key_file, connections, tag })
     }
 
-    pub(crate) fn has_key(&self, pubkey: &str) -> Result<bool, String> {
-        Ok(NostrKey::current(&self.key_file)?.public() == pubkey)
+    /// Returns the public key of the control publication.
+    pub(crate) fn key(&self) -> Result<String, String> {
+        Ok(NostrKey::current(&self.key_file)?.public())
     }
 
-    /// Records whether the relay stores a publication now.
-    pub(crate) async fn take_baseline(&self) {
-        *self.baseline.lock().await = None;
-        let stored = match self.publish("baseline").await {
-            Ok(RelayResponse::Stored) => Some(true),
-            Ok(RelayResponse::Refused(why)) if !is_transient(&why) => Some(false),
-            Ok(RelayResponse::Refused(_)) | Err(_) => None,
+    /// Checks that other publishers get through: once before a change, and on several connections after it.
+    pub(crate) async fn passage(&self, moment: Moment) -> Result<Passage, String> {
+        let names = match moment {
+            Moment::Before => vec!["baseline".to_owned()],
+            Moment::After => (0..self.connections).map(|it| it.to_string()).collect(),
         };
-        *self.baseline.lock().await = stored;
-    }
-
-    /// Checks on several fresh connections that other publishers still get through.
-    pub(crate) async fn show(&self) -> Publication {
-        for connection in 0..self.connections {
-            match self.publish(&connection.to_string()).await {
-                Ok(RelayResponse::Stored) => {}
-                Ok(RelayResponse::Refused(why)) => return self.explain(&why).await,
-                Err(why) => return Publication::Unseen(why),
+        for name in &names {
+            if let RelayResponse::Refused(why) = self.publish(name).await? {
+                let seen = format!("the control publication was refused: {why:?}");
+                return Ok(Passage::Refused(refusal(&why), seen));
             }
         }
-        Publication::Works(format!("a control publication came back {} times", self.connections))
-    }
-
-    /// Decides whether the last change caused a refusal.
-    async fn explain(&self, why: &str) -> Publication {
-        let is_caused = match *self.baseline.lock().await {
-            Some(was_stored) => was_stored && !is_transient(why),
-            None => why.starts_with("blocked:"),
-        };
-        if is_caused {
-            return Publication::ShutsOut(format!("the control publication was refused: {why:?}"));
-        }
-        Publication::Unrelated(format!(
-            "the control publication was refused for another reason, so only the list was \
-             checked: {why:?}"
-        ))
+        Ok(Passage::Open(format!("a control publication came back {} times", names.len())))
     }
 
     async fn publish(&self, name: &str) -> Result<RelayResponse, String> {
@@ -234,9 +195,13 @@ impl Control {
     }
 }
 
-/// Returns whether a refusal has a NIP-01 prefix for load or failure, which no ban causes.
-fn is_transient(why: &str) -> bool {
-    ["rate-limited:", "pow:", "error:"].iter().any(|prefix| why.starts_with(prefix))
+/// Classifies a refusal by its NIP-01 prefix.
+fn refusal(why: &str) -> Refusal {
+    match why.split_once(':') {
+        Some(("blocked", _)) => Refusal::Blocked,
+        Some(("rate-limited" | "pow" | "error", _)) => Refusal::Transient,
+        Some(_) | None => Refusal::Other,
+    }
 }
 
 /// Fetches the event `id` from a relay, without verifying it.

@@ -8,26 +8,28 @@
 //! `/admin` hangs, while `/healthz` stays green; so the adapter ignores `/healthz`, and every call
 //! has a deadline.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{Digest, Word};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
-use super::flood::{self, FloodConfig};
-use super::forgery::{Evidence, EvidenceConfig};
-use super::{Control, ControlConfig, NO_EVIDENCE, pubkey_of};
-use crate::action::{Adapter, ConditionResult, Measure};
+use super::ControlConfig;
+use super::flood::FloodConfig;
+use super::forgery::EvidenceConfig;
+use super::relay::{self, Api};
+use crate::action::role::ClusterView;
+use crate::action::step::StepError;
+use crate::action::{Action, Adapter, Measure, Observation};
+use crate::member::ban::{BanList, Change, Listing, Wanted};
 use crate::member::site::Site;
-use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
 
@@ -64,18 +66,16 @@ pub(crate) fn build(
     let file = site.path(&config.password_file);
     secret::read(&file)
         .map_err(|why| table.refuse("password_file", file.to_string_lossy(), why))?;
-    let context = (site, &table, &access);
-    let control = config.control.map(|control| Control::new(context, control));
-    let bans = BanAdapter::new(Nostream {
-        url,
-        password_file: file,
+    let admin = Arc::new(Nostream { url, password_file: file, session: Mutex::default() });
+    let api = Api {
+        name: "nostream",
+        gaps: &["an entry that another writer adds between a read and a write is silently lost: \
+                 the settings API has no compare-and-set"],
+        list: admin.clone(),
         patience: Duration::from_millis(config.patience_ms),
-        control: control.transpose()?,
-        evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
-        detects_floods: config.flood.is_some(),
-        session: Mutex::default(),
-    });
-    flood::detect(context, config.flood, Arc::new(bans))
+        health: Some(admin),
+    };
+    relay::build((site, &table, &access), api, (config.control, config.evidence, config.flood))
 }
 
 /// The session with the admin API, and when it was asked for.
@@ -89,10 +89,6 @@ struct Session {
 struct Nostream {
     url: HttpAddress,
     password_file: PathBuf,
-    patience: Duration,
-    control: Option<Control>,
-    evidence: Option<Evidence>,
-    detects_floods: bool,
     session: Mutex<Session>,
 }
 
@@ -192,123 +188,39 @@ fn blacklist(answer: &Value) -> Result<BTreeSet<String>, String> {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl BanList for Nostream {
-    fn about(&self) -> (String, Vec<String>) {
-        let mut gaps = vec![
-            "it bans publisher keys, not nodes".to_owned(),
-            "an entry that another writer adds between a read and a write is silently lost: \
-                 the settings API has no compare-and-set"
-                .to_owned(),
-            "the agent cannot sign with the banned key, so it cannot check that the relay \
-                 refuses it"
-                .to_owned(),
-        ];
-        if self.control.is_none() {
-            gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
-        }
-        if self.evidence.is_none() && !self.detects_floods {
-            gaps.push(NO_EVIDENCE.into());
-        }
-        ("nostream".into(), gaps)
+    async fn read(&self) -> Result<Listing, String> {
+        blacklist(&self.json(SETTINGS).await?).map(Listing::of)
     }
 
-    fn entry(&self, target: &Word) -> Result<String, String> {
-        let key = pubkey_of(target.as_str())?;
-        match &self.control {
-            Some(control) if control.has_key(&key)? => {
-                Err("this is the key of the control publication".into())
-            }
-            Some(_) | None => Ok(key),
-        }
-    }
-
-    fn patience(&self) -> Duration {
-        self.patience
-    }
-
-    async fn read(&self) -> Result<Lists, String> {
-        let banned = blacklist(&self.json(SETTINGS).await?)?;
-        Ok(Lists { banned, allowed: None })
-    }
-
-    async fn write(
-        &self,
-        entry: &str,
-        wanted: EntryState,
-        now: &Lists,
-        _before: &Lists,
-    ) -> Result<(), WriteFailed> {
-        let mut list = now.banned.clone();
-        match wanted {
-            EntryState::Banned => list.insert(entry.to_owned()),
-            EntryState::Free => list.remove(entry),
+    async fn write(&self, change: &Change<'_>) -> Result<(), StepError> {
+        let list = match change.wanted {
+            Wanted::Banned { .. } => &change.now.banned | change.entries,
+            Wanted::Free => &change.now.banned - change.entries,
         };
         let change = json!({ "path": BLACKLIST, "value": list });
         let answer = self.ask("PATCH", SETTINGS, &change).await;
         match answer {
             Ok(answer) if answer.is_ok() => Ok(()),
-            Ok(answer) if answer.status < 500 => {
-                Err(WriteFailed::Refused(explain(SETTINGS, &answer)))
-            }
-            Ok(answer) => Err(WriteFailed::Unknown(explain(SETTINGS, &answer))),
-            Err(failure) => Err(WriteFailed::Unknown(failure.to_string())),
+            Ok(answer) if answer.status < 500 => Err(StepError::Failed(explain(SETTINGS, &answer))),
+            Ok(answer) => Err(StepError::Unknown(explain(SETTINGS, &answer))),
+            Err(failure) => Err(StepError::Unknown(failure.to_string())),
         }
     }
+}
 
-    async fn signals(&self) -> BTreeMap<String, Measure> {
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl ClusterView for Nostream {
+    async fn signals(&self, _action: &Action, _deadline: Duration) -> Option<Observation> {
         let health = self.json("/admin/health").await;
-        let part = |path: [&str; 2]| match &health {
+        let measure = |pointer| match health.as_ref().map(|health| health.pointer(pointer)) {
             Err(_) => Measure::Unreachable,
-            Ok(health) => match path.iter().try_fold(health, |value, name| value.get(*name)) {
-                Some(value) => Measure::Value(value.to_string()),
-                None => Measure::Absent,
-            },
+            Ok(None) => Measure::Absent,
+            Ok(Some(Value::String(text))) => Measure::Value(text.clone()),
+            Ok(Some(value)) => Measure::Value(value.to_string()),
         };
-        let status = match &health {
-            Err(_) => Measure::Unreachable,
-            Ok(health) => {
-                health["status"].as_str().map_or(Measure::Absent, |s| Measure::Value(s.into()))
-            }
-        };
-        BTreeMap::from([
-            ("status".to_owned(), status),
-            ("database".to_owned(), part(["database", "ok"])),
-            ("redis".to_owned(), part(["redis", "ok"])),
-        ])
-    }
-
-    fn verifies(&self) -> bool {
-        self.evidence.is_some()
-    }
-
-    async fn forgers(&self) -> BTreeMap<String, Digest> {
-        match &self.evidence {
-            Some(evidence) => evidence.forgers().await,
-            None => BTreeMap::new(),
-        }
-    }
-
-    async fn evidence(
-        &self,
-        entry: &str,
-        named: &[Digest],
-        deadline: Duration,
-    ) -> (ConditionResult, String) {
-        match &self.evidence {
-            Some(evidence) => evidence.against(entry, named, deadline).await,
-            None => (ConditionResult::Unknown, "no evidence is configured".into()),
-        }
-    }
-
-    async fn take_baseline(&self) {
-        if let Some(control) = &self.control {
-            control.take_baseline().await;
-        }
-    }
-
-    async fn show(&self, _entry: &str, _wanted: EntryState) -> Publication {
-        match &self.control {
-            Some(control) => control.show().await,
-            None => Publication::NotAsked,
-        }
+        let parts = [("status", "/status"), ("database", "/database/ok"), ("redis", "/redis/ok")];
+        let signals = parts.map(|(name, pointer)| (name.to_owned(), measure(pointer)));
+        Some(Observation { signals: signals.into() })
     }
 }

@@ -1,7 +1,7 @@
 //! The profiles of nostr relays: any relay with NIP-86, and nostream.
 
+use crate::member::ban;
 use crate::profile::{Build, Profile};
-use crate::remediations::ban;
 
 pub(crate) fn nip86() -> Profile {
     relay("nip86", super::nip86::build)

@@ -1,11 +1,10 @@
 //! The checks that all built-in formats share: the signer is the target, on this chain, recently.
 
 use std::collections::BTreeMap;
-use std::fmt::Debug;
 use std::path::Path;
 use std::time::Duration;
 
-use async_trait::async_trait;
+use futures::future::try_join_all;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::proposal::Target;
 use quorate_platform::file;
@@ -13,30 +12,15 @@ use serde::Deserialize;
 
 use super::{EvidenceTable, Offence, invalid};
 use crate::host::patience;
+pub(crate) use crate::member::evidence::Protocol;
+use crate::member::evidence::Tip;
+use crate::probe::json_rpc;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// The default of `max_age_blocks`.
 const MAX_AGE_BLOCKS: u64 = 10_000;
 /// How far evidence may be ahead of the node's newest block: the block under consensus, and one more.
 const AHEAD_MAX: u64 = 2;
-
-/// A consensus protocol whose double signatures can be verified.
-#[async_trait]
-pub(crate) trait Protocol: Debug + Clone {
-    /// A validator's public key.
-    type Key: Debug + Clone + PartialEq + Send + Sync;
-    /// The identifier of a chain, which every consensus signature covers.
-    type ChainId: std::fmt::Display + Send;
-
-    /// Parses a key of the configuration, or describes the expected form.
-    fn key(text: &str) -> Result<Self::Key, &'static str>;
-
-    /// Asks a node for its chain and the height of its newest block.
-    async fn tip(rpc: &HttpAddress) -> Result<(Self::ChainId, u64), String>;
-
-    /// Returns the height at which `evidence` shows that `key` signed conflicting messages on `chain`.
-    fn conflict(evidence: &str, key: &Self::Key, chain: &Self::ChainId) -> Result<u64, String>;
-}
 
 /// An entry of `validators`.
 #[derive(Debug, Clone, Deserialize)]
@@ -48,27 +32,32 @@ pub(crate) struct ValidatorLine {
 
 /// The chain that this agent's member runs on.
 #[derive(Debug, Clone)]
-pub(crate) struct Chain<P: Protocol> {
+pub(crate) struct Chain {
+    protocol: &'static Protocol,
     rpc: HttpAddress,
-    keys: BTreeMap<MemberId, P::Key>,
+    keys: BTreeMap<MemberId, Vec<u8>>,
     max_age: u64,
 }
 
-impl<P: Protocol> Chain<P> {
-    pub(crate) fn new(table: EvidenceTable, base: &Path) -> Result<Self, AccessInvalid> {
+impl Chain {
+    pub(crate) fn new(
+        protocol: &'static Protocol,
+        table: EvidenceTable,
+        base: &Path,
+    ) -> Result<Self, AccessInvalid> {
         let url =
             table.rpc.ok_or_else(|| invalid("rpc", "", "give the URL of this host's node"))?;
         let rpc =
             HttpAddress::parse(&url, "http").map_err(|why| invalid("rpc", &redact(&url), why))?;
         let access = Access::new(base, table.tls, table.auth)?;
         access.check_tls_used(rpc.server().is_secure())?;
-        let mut keys: BTreeMap<MemberId, P::Key> = BTreeMap::new();
+        let mut keys: BTreeMap<MemberId, Vec<u8>> = BTreeMap::new();
         for ValidatorLine { member, key } in table.validators.unwrap_or_default() {
             let refuse = |why: String| invalid("validators", &member, why);
             let name = member.parse::<MemberId>().map_err(|why| refuse(why.to_string()))?;
             // The key is not quoted, in case it is a secret one.
-            let key =
-                P::key(key.trim()).map_err(|form| refuse(format!("its key is not {form}")))?;
+            let key = (protocol.key)(key.trim())
+                .map_err(|form| refuse(format!("its key is not {form}")))?;
             if let Some((other, _)) = keys.iter().find(|(_, known)| **known == key) {
                 return Err(refuse(format!("{other} has the same key; a key names one member")));
             }
@@ -81,7 +70,14 @@ impl<P: Protocol> Chain<P> {
             return Err(invalid("validators", "[]", why));
         }
         let max_age = table.max_age_blocks.unwrap_or(MAX_AGE_BLOCKS);
-        Ok(Self { rpc: rpc.with(&access), keys, max_age })
+        Ok(Self { protocol, rpc: rpc.with(&access), keys, max_age })
+    }
+
+    async fn tip(&self) -> Result<Tip, String> {
+        let calls = (self.protocol.tip_calls)();
+        let asked = calls.iter().map(|(method, params)| json_rpc(&self.rpc, method, params));
+        let results = try_join_all(Vec::from_iter(asked)).await.map_err(|why| why.to_string())?;
+        (self.protocol.tip)(&results).ok_or_else(|| "it reports no chain id or height".to_owned())
     }
 
     pub(crate) async fn verify(
@@ -97,11 +93,11 @@ impl<P: Protocol> Chain<P> {
         let key = key.ok_or_else(|| format!("evidence.validators has no key for {target}"))?;
         let text = file::decode(evidence);
         let text = text.map_err(|why| format!("the evidence is not text: {why}"))?;
-        let tip = patience::timeout(deadline, P::tip(&self.rpc)).await;
+        let tip = patience::timeout(deadline, self.tip()).await;
         let tip = tip.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
-        let (chain, tip) =
+        let Tip { chain, height: tip } =
             tip.map_err(|why| format!("cannot ask the node at evidence.rpc: {why}"))?;
-        let height = P::conflict(&text, key, &chain)?;
+        let height = (self.protocol.conflict)(&text, key, &chain)?;
         if tip.saturating_sub(height) > self.max_age {
             return Err(format!(
                 "the evidence is too old: height {height} is more than {} blocks (max_age_blocks) \

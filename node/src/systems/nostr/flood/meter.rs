@@ -35,10 +35,10 @@ pub(super) struct Limit {
 
 /// A verified flood of one key.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Flood {
+pub(crate) struct Flood {
     /// The id of one of its events. It stays the same while the flood lasts, because a finding that
     /// changes begins to wait for its agent's turn again.
-    pub(super) example: Digest,
+    pub(crate) example: Digest,
     /// The date of the oldest event that was counted.
     oldest: u64,
 }
@@ -73,15 +73,15 @@ impl Cutoffs {
         self.of_all(now).max(self.banned.get(pubkey).map_or(0, |at| at + 1))
     }
 
-    fn note_ban(&mut self, pubkey: String, now: u64) {
+    fn note_bans(&mut self, pubkeys: impl IntoIterator<Item = String>, now: u64) {
         let earliest = self.of_all(now);
         self.banned.retain(|_, at| *at >= earliest);
-        self.banned.insert(pubkey, now);
+        self.banned.extend(pubkeys.into_iter().map(|pubkey| (pubkey, now)));
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(crate) struct Meter {
     relay: HttpAddress,
     pub(super) limit: Limit,
     cutoffs: Mutex<Cutoffs>,
@@ -95,13 +95,13 @@ impl Meter {
         Self { relay, limit, cutoffs: Mutex::new(cutoffs), last: Mutex::default() }
     }
 
-    /// Stops counting the events of `pubkey` that are dated up to now.
-    pub(super) async fn note_ban(&self, pubkey: String) {
-        self.cutoffs.lock().await.note_ban(pubkey, unix_now());
+    /// Stops counting the events of `pubkeys` that are dated up to now.
+    pub(crate) async fn note_bans(&self, pubkeys: &BTreeSet<String>) {
+        self.cutoffs.lock().await.note_bans(pubkeys.iter().cloned(), unix_now());
     }
 
     /// Returns the current floods, or why the relay could not be measured.
-    pub(super) async fn floods(&self) -> Result<Floods, String> {
+    pub(crate) async fn floods(&self) -> Result<Floods, String> {
         let mut last = self.last.lock().await;
         if last.started.is_none_or(|at| at.elapsed() >= PERIOD) {
             self.refresh(&mut last).await;
@@ -240,12 +240,12 @@ mod tests {
         let mut cutoffs = Cutoffs { window_seconds: 60, started: 1_000, banned: BTreeMap::new() };
         assert_eq!(cutoffs.of("a", 1_010), 1_000);
         assert_eq!(cutoffs.of("a", 2_000), 1_941);
-        cutoffs.note_ban("a".to_owned(), 2_000);
+        cutoffs.note_bans(["a".to_owned()], 2_000);
         assert_eq!((cutoffs.of("a", 2_010), cutoffs.of("b", 2_010)), (2_001, 1_951));
 
-        cutoffs.note_ban("b".to_owned(), 2_059);
+        cutoffs.note_bans(["b".to_owned()], 2_059);
         assert_eq!(cutoffs.of("a", 2_059), 2_001, "the ban is still within the window");
-        cutoffs.note_ban("b".to_owned(), 2_060);
+        cutoffs.note_bans(["b".to_owned()], 2_060);
         assert_eq!((cutoffs.of("a", 2_060), cutoffs.banned.len()), (2_001, 1));
     }
 }
