@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::profile::ChainRecipe;
+use quorate_node::profile::{ChainRecipe, PeerFault, TestNode};
 use quorate_proto::shell;
 use serde_json::Value;
 
@@ -52,7 +52,7 @@ impl Topology {
     }
 }
 
-/// A fault that the workstation causes as a peer of the validators. See [`ChainRecipe`].
+/// A fault that the workstation causes as a peer of the validators. See [`PeerFault`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum WireFault {
     Loss(Duration),
@@ -65,7 +65,7 @@ fn index_of(validator: &str) -> Option<usize> {
 }
 
 impl Site {
-    fn recipe(&self) -> Result<&'static dyn ChainRecipe> {
+    fn recipe(&self) -> Result<&'static ChainRecipe> {
         self.subject.chain().ok_or_else(|| failed("run a chain", "the system is none"))
     }
 
@@ -128,14 +128,15 @@ impl Site {
         }
         let seeds: Vec<Ipv4Addr> = seeds.into_iter().map(|seed| self.address(seed)).collect();
         let (name, rpc) = (self.node_name(host), self.rpc(host));
-        let script = self.recipe()?.create(&name, rpc, validator, topology.validators, &seeds);
-        self.must(host, &script).map(drop)
+        let validators = topology.validators;
+        let node = TestNode { name: &name, rpc, validator, validators, seeds: &seeds };
+        self.must(host, &(self.recipe()?.create)(&node)).map(drop)
     }
 
     /// Starts a node that has no agent, and starts it again whenever it ends.
     fn run_node(&self, host: Host) -> Result<()> {
         let unit =
-            format!("while :; do ({}); sleep 1; done", self.recipe()?.run(&self.node_name(host)));
+            format!("while :; do ({}); sleep 1; done", (self.recipe()?.run)(&self.node_name(host)));
         let start = shell::command(["setsid", "-f", "sh", "-c", unit.as_str()]);
         self.must(host, &format!("{start} >>/var/log/quorate/node.log 2>&1")).map(drop)
     }
@@ -166,19 +167,19 @@ impl Site {
     /// Returns the height of each of `hosts` whose node answers.
     pub(crate) fn heights(&self, hosts: &[Host]) -> Result<Vec<Option<u64>>> {
         let recipe = self.recipe()?;
-        Ok(self.ask(hosts, &recipe.height_request()).iter().map(|it| recipe.height(it)).collect())
+        Ok(self.ask(hosts, &(recipe.height_request)()).iter().map(recipe.height).collect())
     }
 
     /// Returns the hash of the block at `height` for each of `hosts` whose node has one.
     pub(crate) fn blocks(&self, hosts: &[Host], height: u64) -> Result<Vec<Option<String>>> {
-        let hashes = self.ask(hosts, &self.recipe()?.block_request(height));
+        let hashes = self.ask(hosts, &(self.recipe()?.block_request)(height));
         Ok(hashes.iter().map(|hash| hash.as_str().map(str::to_owned)).collect())
     }
 
     /// Replaces the nftables `table` of `hosts`. With a rule, they speak P2P only with its hosts, and
     /// its verdict meets all others.
     fn firewall(&self, hosts: &[Host], table: &str, rule: Option<(&[Host], &str)>) -> Result<()> {
-        let port = self.recipe()?.p2p_port();
+        let port = self.recipe()?.p2p_port;
         let mut rules = format!("table ip {table}\ndelete table ip {table}\n");
         rules.extend(rule.map(|(peers, verdict)| {
             let peers =
@@ -221,27 +222,28 @@ impl Site {
 
     /// Stops the consensus of the validator whose process on `host` is `pid`.
     pub(crate) fn stop_consensus(&self, host: Host, pid: u32) -> Result<()> {
-        let script = self.recipe()?.stop_consensus(&self.node_name(host), pid, MEMBER_LOG);
+        let script = (self.recipe()?.stop_consensus)(&self.node_name(host), pid, MEMBER_LOG);
         self.must(host, &script).map(drop)
     }
 
     /// Ends [`Self::stop_consensus`].
     pub(crate) fn resume_consensus(&self, host: Host, pid: u32) -> Result<()> {
-        self.must(host, &self.recipe()?.resume_consensus(pid)).map(drop)
+        self.must(host, &(self.recipe()?.resume_consensus)(pid)).map(drop)
     }
 
     /// Causes `fault` as a peer of `hosts`, the lowest of which has `height`.
     pub(crate) fn disturb(&self, hosts: &[Host], height: u64, fault: WireFault) -> Result<()> {
         let recipe = self.recipe()?;
-        let links = hosts.iter().map(|host| self.connect(*host, recipe.p2p_port()));
-        let done = links.collect::<io::Result<Vec<UnixStream>>>().and_then(|links| match fault {
-            WireFault::Loss(span) => recipe.lose_messages(links, height, span),
-            WireFault::Split => recipe.split(links, height),
-            WireFault::DoubleVote(name) => {
-                let index = index_of(name).ok_or_else(|| io::Error::other("it is no validator"))?;
-                recipe.sign_twice(links, height, index)
-            }
-        });
+        let links = hosts.iter().map(|host| self.connect(*host, recipe.p2p_port));
+        let fault = match fault {
+            WireFault::Loss(span) => PeerFault::Loss(span),
+            WireFault::Split => PeerFault::Split,
+            WireFault::DoubleVote(name) => PeerFault::DoubleVote(
+                index_of(name).ok_or_else(|| failed("cause the fault", "it is no validator"))?,
+            ),
+        };
+        let links = links.collect::<io::Result<Vec<UnixStream>>>();
+        let done = links.and_then(|links| (recipe.disturb)(links, height, fault));
         done.map_err(|why| failed("cause the fault", why))
     }
 

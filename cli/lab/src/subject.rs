@@ -32,7 +32,7 @@ pub(super) enum Step {
 #[derive(Debug, Clone)]
 enum Source {
     BuiltIn(&'static Profile, &'static TestRecipe),
-    Chain(&'static Profile, &'static dyn ChainRecipe),
+    Chain(&'static Profile, &'static ChainRecipe),
     /// A file, and its settings for throw-away members.
     File(Box<SystemFile>, toml::Table),
 }
@@ -68,7 +68,7 @@ impl Subject {
     /// A chain also goes by the name of its program.
     pub fn load(argument: &str) -> Result<Self> {
         let mut chains = systems::profiles().filter_map(|it| Some((it, it.chain_test?)));
-        let found = chains.find(|(it, recipe)| it.name == argument || recipe.program() == argument);
+        let found = chains.find(|(it, recipe)| it.name == argument || recipe.program == argument);
         if let Some((profile, recipe)) = found.filter(|_| !SystemFile::is_text(argument)) {
             return Ok(Self::new(Source::Chain(profile, recipe), None));
         }
@@ -138,7 +138,7 @@ impl Subject {
     }
 
     /// Returns its recipe, if it is a chain.
-    pub(crate) fn chain(&self) -> Option<&'static dyn ChainRecipe> {
+    pub(crate) fn chain(&self) -> Option<&'static ChainRecipe> {
         match self.source {
             Source::Chain(_, recipe) => Some(recipe),
             Source::BuiltIn(..) | Source::File(..) => None,
@@ -260,7 +260,7 @@ impl Subject {
         if let Source::Chain(profile, recipe) = self.source {
             let own =
                 [format!("--adapter={}", profile.name), format!("--data-dir={}", self.data(""))];
-            return [own.to_vec(), recipe.flags()].concat();
+            return own.into_iter().chain(recipe.flags.iter().map(ToString::to_string)).collect();
         }
         let mut flags = Vec::new();
         if let Source::BuiltIn(profile, recipe) = self.source {
@@ -288,7 +288,7 @@ impl Subject {
         match &self.source {
             Source::BuiltIn(_, recipe) => recipe.programs.clone(),
             Source::Chain(_, recipe) => {
-                [recipe.program()].into_iter().chain(chain::TOOLS).map(str::to_owned).collect()
+                [recipe.program].into_iter().chain(chain::TOOLS).map(str::to_owned).collect()
             }
             Source::File(file, settings) => first(&file.text, settings).into_iter().collect(),
         }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +13,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 
+/// The [`ChainState::votes_show_within`] of a node that tells the votes for a block once it has the next one.
+pub(crate) const EVERY_VOTE_SHOWS: u64 = 2;
 /// A validator signs until it has missed this many blocks, and those of [`MISSED_TIME`].
 const MISSED_BLOCKS: u64 = 5;
 const MISSED_TIME: Duration = Duration::from_secs(5);
@@ -34,12 +36,6 @@ pub trait Chain: Send + Sync + fmt::Debug {
     /// must stay for some minutes.
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict>;
 
-    /// Returns the peers of another member's node, if that node tells them. Quorate's own adapters ask
-    /// no other node.
-    async fn peers_of(&self, _member: &MemberId, _deadline: Duration) -> Option<Vec<Peer>> {
-        None
-    }
-
     /// Takes the other members' newest readings. It is called about once a second.
     fn hear(&self, _others: Arc<Others>) {}
 
@@ -55,13 +51,6 @@ pub trait Chain: Send + Sync + fmt::Debug {
 
     /// Describes the stall in `state`: who is missing, and what is tried or why nothing is.
     async fn explain_stall(&self, state: &ChainState, deadline: Duration) -> String;
-
-    /// Returns the blocks within which [`Validator::voted`] rises for a validator that takes part. The
-    /// default suits a node that tells the votes for a block once it has the next one. Where only a turn
-    /// as the proposer shows for certain, it is the number of validators.
-    fn votes_show_within(&self, _state: &ChainState) -> u64 {
-        2
-    }
 }
 
 /// The chain as the own node sees it.
@@ -78,6 +67,9 @@ pub struct ChainState {
     pub overdue_at: Option<Duration>,
     /// The whole validator set, or nothing if the node does not tell it.
     pub validators: Vec<Validator>,
+    /// The blocks within which [`Validator::voted`] rises for a validator that takes part. Where only a turn
+    /// as the proposer shows for certain, it is the number of validators.
+    pub votes_show_within: u64,
     /// The peers that relay for the node.
     pub peers: Vec<Peer>,
     /// The peers that the node needs, if its settings name a number.
@@ -90,7 +82,7 @@ impl ChainState {
         self.overdue_at.is_some_and(|limit| self.age >= limit)
     }
 
-    /// Returns whether `validator` has voted lately. `shown_within` is [`Chain::votes_show_within`].
+    /// Returns whether `validator` has voted lately. `shown_within` is usually [`Self::votes_show_within`].
     pub(crate) fn signs(&self, validator: &Validator, shown_within: u64) -> bool {
         let missed_max = missed_max(self.block_time, shown_within);
         // Where the node cannot tell, only a member has an agent that can.
@@ -141,6 +133,21 @@ pub struct Peer {
     pub address: IpAddr,
     /// The member at that address, if there is one.
     pub member: Option<MemberId>,
+}
+
+impl Peer {
+    /// Names a peer after the only one of the `members` on its host. Among several, its `port` decides.
+    pub(crate) fn named(
+        (address, port): (IpAddr, Option<u16>),
+        members: &[(MemberId, SocketAddr)],
+    ) -> Self {
+        let mut here = Vec::from_iter(members);
+        here.retain(|(_, at)| at.ip().to_canonical() == address);
+        if here.array_windows().any(|[one, next]| one.0 != next.0) {
+            here.retain(|(_, at)| Some(at.port()) == port);
+        }
+        Self { address, member: here.first().map(|it| it.0.clone()) }
+    }
 }
 
 /// The other members, as their agents' signed readings show them. A third of those may lie.

@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use self::address::{HostPort, parse_host};
-pub use self::chain_recipe::ChainRecipe;
+pub use self::chain_recipe::{ChainRecipe, PeerFault, TestNode};
 pub use self::fence::Device;
 pub use self::flags::{FlagError, Flags};
 pub use self::member::{Access, Auth, BackupStore, Identity, Start, SystemMember, Validator};
@@ -87,7 +87,7 @@ pub struct Profile {
     /// Its throw-away members, for `quorate system test`.
     pub test: Option<TestRecipe>,
     /// The same for a chain, which has other checks.
-    pub chain_test: Option<&'static dyn ChainRecipe>,
+    pub chain_test: Option<&'static ChainRecipe>,
     /// The gate's checks of a start command.
     pub(crate) start: Option<Box<dyn StartCheck>>,
     /// The file beside which its program refuses to start.

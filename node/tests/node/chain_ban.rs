@@ -68,7 +68,7 @@ async fn a_relayed_ban_is_ineffective_and_names_the_relays_also_after_a_restart(
     }
     let ban = beside(ban.restarted(), AfterBan::Relayed);
     let in_place = (Answer::AlreadyApplied, Effect::Ineffective);
-    assert_ends(&ban, in_place, "its node lists 192.0.2.8, n3 as peers without the ban").await;
+    assert_ends(&ban, in_place, "this node's peers without the ban are 192.0.2.9, n3").await;
     assert_eq!(ban.stage.target.count(), 1);
 }
 

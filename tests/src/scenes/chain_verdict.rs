@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
@@ -102,6 +101,7 @@ impl Chain for FakeChain {
             block_time: Duration::from_secs(1),
             overdue_at: Some(Duration::from_secs(8)),
             validators: MEMBERS.map(validator).to_vec(),
+            votes_show_within: 2,
             peers: vec![Peer { address: [192, 0, 2, 8].into(), member: None }],
             peer_minimum: None,
         })
@@ -109,10 +109,6 @@ impl Chain for FakeChain {
 
     async fn conflicts(&self, _: Duration) -> Vec<Conflict> {
         Vec::new()
-    }
-
-    async fn peers_of(&self, _: &MemberId, _: Duration) -> Option<Vec<Peer>> {
-        None
     }
 
     async fn explain_stall(&self, _: &ChainState, _: Duration) -> String {

@@ -32,14 +32,14 @@ impl Executor {
 
     async fn carries_chain(&self, order: &VerifiedDecision) -> Option<bool> {
         let is_restart = order.orders == Orders::Action && order.action.kind == Kind::Restart;
-        let chain = self.adapters.chain().filter(|_| is_restart)?;
+        self.adapters.chain().filter(|_| is_restart)?;
         let target = order.decision().proposal.target_member()?;
         let around = self.readings().chain_around(&target).await?;
         let view = self.view.borrow().clone();
         let state = self.adapters.agent().chain().borrow().state.clone();
         let place = (view.history()?.charter(), &self.cluster);
         let works = |member: &MemberId| around.working.contains(member);
-        Some(around.may_sign() && is_needed(place, (chain, state.as_deref()), &target, works))
+        Some(around.may_sign() && is_needed(place, state.as_deref(), &target, works))
     }
 
     /// Makes an ineffective restart harmful if the chain that needed its target stalls within `window`.

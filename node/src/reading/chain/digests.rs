@@ -66,6 +66,7 @@ mod tests {
             block_time: Duration::from_millis(block_ms),
             overdue_at: None,
             validators: Vec::new(),
+            votes_show_within: 2,
             peers: Vec::new(),
             peer_minimum: None,
         };

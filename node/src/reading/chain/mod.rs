@@ -216,6 +216,7 @@ mod tests {
                 block_time: Duration::from_secs(1),
                 overdue_at: Some(Duration::from_secs(10)),
                 validators: Vec::new(),
+                votes_show_within: 2,
                 peers: Vec::new(),
                 peer_minimum: None,
             })

@@ -10,7 +10,7 @@ use quorate_platform::resolve::timeout;
 use quorate_platform::wait::Wait;
 
 use super::{LIVE, OtherNodes, agreed_height};
-use crate::action::chain::{Chain, ChainState};
+use crate::action::chain::ChainState;
 use crate::reading::Readings;
 
 /// The time that the coordinators get to list the readings.
@@ -25,7 +25,7 @@ const UNLISTED: &str = "most coordinators do not list the validators' heights, s
 /// own node's last answer; without one, the charter's members are counted.
 pub(crate) fn is_needed(
     (charter, cluster): (&Charter, &ClusterId),
-    (chain, state): (&dyn Chain, Option<&ChainState>),
+    state: Option<&ChainState>,
     target: &MemberId,
     works: impl Fn(&MemberId) -> bool,
 ) -> bool {
@@ -36,13 +36,14 @@ pub(crate) fn is_needed(
     let mut out = members.clone();
     out.retain(|member| *member == target || !works(member));
     match state.filter(|it| !it.validators.is_empty()) {
-        Some(state) => lacks_power(state, chain.votes_show_within(state), (target, &out)),
+        Some(state) => lacks_power(state, (target, &out)),
         None => members.len() - out.len() < QuorumKind::Bft.of(members.len()),
     }
 }
 
 /// Returns whether `target` has power, and the signers without the members in `out` have too little.
-fn lacks_power(state: &ChainState, within: u64, (target, out): (&MemberId, &[&MemberId])) -> bool {
+fn lacks_power(state: &ChainState, (target, out): (&MemberId, &[&MemberId])) -> bool {
+    let within = state.votes_show_within;
     let all = || state.validators.iter();
     // A member that is not in the set could be any validator that the adapter cannot name.
     let largest = all().filter(|it| it.name.member().is_none()).map(|it| it.power).max();
@@ -178,12 +179,13 @@ mod tests {
             block_time: Duration::from_secs(1),
             overdue_at: None,
             validators: letters.chars().enumerate().map(validator).collect(),
+            votes_show_within: 4,
             peers: Vec::new(),
             peer_minimum: None,
         };
         let out = letters.char_indices().filter(|(at, it)| *at == 0 || matches!(it, 'd' | 'x'));
         let out: Vec<MemberId> = out.map(|(at, _)| member(at)).collect();
-        lacks_power(&state, 4, (&member(0), &Vec::from_iter(&out)))
+        lacks_power(&state, (&member(0), &Vec::from_iter(&out)))
     }
 
     #[test]

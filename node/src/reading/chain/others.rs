@@ -219,6 +219,7 @@ mod tests {
             block_time: Duration::from_secs(1),
             overdue_at: Some(Duration::from_secs(10)),
             validators: vec![Validator { name, power: 1, voted: Some(voted) }],
+            votes_show_within: 2,
             peers: vec![Peer { address: [192, 0, 2, 2].into(), member: Some(n2.clone()) }],
             peer_minimum: None,
         };

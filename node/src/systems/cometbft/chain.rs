@@ -13,7 +13,9 @@ use super::CometAdapter;
 use super::rpc::{Link, Node, within};
 use super::settings::Settings;
 use super::snapshot::Look;
-use crate::action::chain::{Chain, ChainState, Conflict, Others, Peer, Validator, ValidatorName};
+use crate::action::chain::{
+    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Others, Peer, Validator, ValidatorName,
+};
 use crate::host::join::join_all;
 
 /// The time that the members' names get to resolve.
@@ -38,6 +40,7 @@ impl Chain for CometAdapter {
             block_time: now.timing.block_time,
             overdue_at: now.overdue_at,
             validators,
+            votes_show_within: EVERY_VOTE_SHOWS,
             peers: self.name_peers(&links, deadline / 2).await,
             peer_minimum: None,
         })
@@ -81,24 +84,16 @@ impl CometAdapter {
         }
     }
 
-    /// Names the node's peers by their IP addresses. The port decides only among members on one host.
+    /// Names the node's peers after the other members.
     async fn name_peers(&self, links: &[Link], deadline: Duration) -> Vec<Peer> {
         let others: Vec<&Node> =
             self.nodes.iter().filter(|it| it.member != self.own.member).collect();
         let asked: Vec<_> = others.iter().map(|it| listeners(it, LOOKUP.min(deadline))).collect();
-        let mut known: Vec<(&MemberId, SocketAddr)> = Vec::new();
+        let mut known: Vec<(MemberId, SocketAddr)> = Vec::new();
         for (other, found) in others.iter().zip(join_all(asked).await) {
-            known.extend(found.into_iter().map(|address| (&other.member, address)));
+            known.extend(found.into_iter().map(|address| (other.member.clone(), address)));
         }
-        let peer = |link: &Link| {
-            let mut here = known.clone();
-            here.retain(|(_, at)| at.ip().to_canonical() == link.address);
-            if here.array_windows().any(|[one, next]| one.0 != next.0) {
-                here.retain(|(_, at)| Some(at.port()) == link.port);
-            }
-            Peer { address: link.address, member: here.first().map(|it| it.0.clone()) }
-        };
-        links.iter().map(peer).collect()
+        links.iter().map(|link| Peer::named((link.address, link.port), &known)).collect()
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn profile() -> Profile {
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--neo-config"].into(),
         template: Some(Box::new(init::Init)),
-        chain_test: Some(&super::lab::Recipe),
+        chain_test: Some(&super::lab::RECIPE),
         ..Profile::default()
     }
 }

@@ -20,7 +20,8 @@ use super::reading::NO_BLOCK;
 use super::traffic::turn;
 use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
-    Chain, ChainState, Conflict, Others, Peer, PeerMinimum, Validator, ValidatorName,
+    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Others, Peer, PeerMinimum, Validator,
+    ValidatorName,
 };
 use crate::host::join::join_all;
 use crate::host::patience;
@@ -92,11 +93,6 @@ impl Chain for NeoAdapter {
         let chain = self.survey(deadline).await;
         Box::pin(self.explain(&chain, state.height)).await
     }
-
-    /// The listener may miss any message, so only a turn as the primary shows for certain.
-    fn votes_show_within(&self, state: &ChainState) -> u64 {
-        (state.validators.len() as u64).max(2)
-    }
 }
 
 impl NeoAdapter {
@@ -133,6 +129,8 @@ impl NeoAdapter {
             age: status.age,
             block_time,
             overdue_at: Some(overdue_at),
+            // The listener may miss any message, so only a turn as the primary shows for certain.
+            votes_show_within: (validators.len() as u64).max(EVERY_VOTE_SHOWS),
             validators,
             peers,
             peer_minimum: (count > 0).then_some(PeerMinimum { setting: "MinPeers", count, local }),
@@ -188,19 +186,11 @@ impl NeoAdapter {
     /// Names each peer after the member at its address and port, or else after the only one on its host.
     pub(super) async fn name_peers(&self, connections: &[SocketAddr]) -> Vec<Peer> {
         let asked: Vec<_> = self.nodes.iter().map(|node| addresses(node, None)).collect();
-        let found = join_all(asked).await;
-        let known: Vec<(&Node, Vec<SocketAddr>)> = self.nodes.iter().zip(found).collect();
-        let peer = |peer: &SocketAddr| {
-            let hosted: Vec<_> =
-                known.iter().filter(|(_, at)| at.iter().any(|at| at.ip() == peer.ip())).collect();
-            let exact = hosted.iter().find(|(_, at)| at.contains(peer));
-            let found = exact.or(hosted.first().filter(|_| hosted.len() == 1));
-            Peer {
-                address: peer.ip(),
-                member: found.and_then(|(node, _)| node.member.parse().ok()),
-            }
-        };
-        connections.iter().map(peer).collect()
+        let mut known = Vec::new();
+        for (node, found) in self.nodes.iter().zip(join_all(asked).await) {
+            known.extend(found.into_iter().filter_map(|at| Some((node.member.parse().ok()?, at))));
+        }
+        connections.iter().map(|it| Peer::named((it.ip(), Some(it.port())), &known)).collect()
     }
 
     /// Returns the alarms for double Commits that are no proof, or not yet. The agent raises the others.

@@ -65,9 +65,7 @@ impl Monitor {
     pub(super) fn refresh_chain_facts(&self, facts: &mut ChainFacts) {
         let (agent, view) = (self.adapters.agent(), self.view.borrow().clone());
         let state = agent.chain().borrow().state.clone();
-        let (Some(state), Some(chain), Some(history)) =
-            (state, self.adapters.chain(), view.history())
-        else {
+        let (Some(state), Some(history)) = (state, view.history()) else {
             return;
         };
         facts.state = Some(Arc::clone(&state));
@@ -78,7 +76,7 @@ impl Monitor {
         let charter = history.charter();
         if !state.validators.is_empty() && !agent.readings().is_some_and(Readings::is_idle) {
             let members = charter.members(&self.cluster).map(|line| line.member.clone()).collect();
-            facts.power = power(&state, members, chain.votes_show_within(&state)).facts();
+            facts.power = power(&state, members).facts();
         }
         // A banned peer stays in the node's list until its connection times out.
         let bans = view.bans().in_force(&self.cluster, self.clock.now());
@@ -94,8 +92,8 @@ impl Monitor {
     }
 }
 
-/// Weighs the validator set. `shown_within` is the adapter's `votes_show_within`.
-fn power(state: &ChainState, mut members: BTreeSet<MemberId>, shown_within: u64) -> VotingPower {
+/// Weighs the validator set.
+fn power(state: &ChainState, mut members: BTreeSet<MemberId>) -> VotingPower {
     // A member that is not in the set could be any validator that the adapter cannot name.
     if state.validators.iter().any(|it| it.name.member().is_none()) {
         members.retain(|member| state.validator(member).is_some());
@@ -104,7 +102,8 @@ fn power(state: &ChainState, mut members: BTreeSet<MemberId>, shown_within: u64)
     for validator in &state.validators {
         let member = validator.name.member().filter(|member| members.contains(*member));
         let is_known = member.is_some() || validator.voted.is_some();
-        power.add(member, validator.power, is_known && state.signs(validator, shown_within));
+        let signs = is_known && state.signs(validator, state.votes_show_within);
+        power.add(member, validator.power, signs);
     }
     power
 }

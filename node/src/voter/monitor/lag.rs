@@ -36,9 +36,9 @@ impl LagCheck {
     /// Returns the reason for an abstention as its error. `proposal show` has 200 bytes of it.
     pub(super) async fn run(&self) -> Result<(), String> {
         let Self { adapters, readings, history, target } = self;
-        let Some(chain) = adapters.chain().filter(|_| !mutant::is("ban-ignores-lag")) else {
+        if adapters.chain().is_none() || mutant::is("ban-ignores-lag") {
             return Ok(());
-        };
+        }
         let (charter, cluster) = (history.charter(), &readings.cluster);
         let validators = Vec::from_iter(charter.quorum_members(cluster).map(|it| &it.member));
         if !validators.contains(&target) {
@@ -47,8 +47,7 @@ impl LagCheck {
         let state = adapters.agent().chain().borrow().state.clone();
         let stops = |behind: &[MemberId]| {
             let works = |member: &MemberId| !behind.contains(member);
-            !behind.is_empty()
-                && is_needed((charter, cluster), (chain, state.as_deref()), target, works)
+            !behind.is_empty() && is_needed((charter, cluster), state.as_deref(), target, works)
         };
         let lag = readings.behind_newest_block((target, &validators), stops).await?;
         let Some((height, behind)) = lag else { return Ok(()) };

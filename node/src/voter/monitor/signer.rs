@@ -20,22 +20,22 @@ use crate::reading::is_needed;
 
 /// Returns whether the key of `member` has lately voted for a block that its node, last read at `height`,
 /// cannot have reached. A reading may be old, and the votes of the last blocks may still arrive.
-fn signs_beyond(state: &ChainState, member: &MemberId, height: u64, shown_within: u64) -> bool {
+fn signs_beyond(state: &ChainState, member: &MemberId, height: u64) -> bool {
     let unread = u128::from(FRESH.get()) / state.block_time.as_millis().max(1);
     let reach = height.saturating_add(u64::try_from(unread + 2).unwrap_or(u64::MAX));
     state
         .validator(member)
-        .is_some_and(|it| it.voted > Some(reach) && state.signs(it, shown_within))
+        .is_some_and(|it| it.voted > Some(reach) && state.signs(it, state.votes_show_within))
 }
 
 impl Monitor {
     /// Explains why the target of a restart must stay as it is, if its key still signs.
     pub(super) fn active_signer(&self, proposal: &Proposal) -> Option<String> {
-        let chain = self.adapters.chain().filter(|_| !mutant::is("active-signer-restarted"))?;
+        self.adapters.chain().filter(|_| !mutant::is("active-signer-restarted"))?;
         let target = proposal.target_member().filter(|_| proposal.kind == Kind::Restart)?;
         let sight = self.adapters.agent().chain().borrow().clone();
         let (state, own) = (sight.state.as_deref()?, sight.others.as_ref()?.members.get(&target)?);
-        if !signs_beyond(state, &target, own.height?, chain.votes_show_within(state)) {
+        if !signs_beyond(state, &target, own.height?) {
             return None;
         }
         let is_planned = Action::of(proposal).is_planned_restart();
@@ -62,7 +62,7 @@ impl Monitor {
         history: &History,
         proposal: &Proposal,
     ) -> Option<MemberId> {
-        let chain = self.adapters.chain().filter(|_| !mutant::is("needed-signer-restarted"))?;
+        self.adapters.chain().filter(|_| !mutant::is("needed-signer-restarted"))?;
         let charter = history.charter();
         let is_automatic = charter.agent(&proposal.proposer).is_some();
         let last = state.chain_facts.state.as_deref();
@@ -76,7 +76,7 @@ impl Monitor {
             matches!(view, MemberView::Up | MemberView::NotKnown)
         };
         let target = proposal.target_member()?;
-        is_needed((charter, &self.cluster), (chain, last), &target, works).then_some(target)
+        is_needed((charter, &self.cluster), last, &target, works).then_some(target)
     }
 
     /// Approves the restart of a needed validator once it is stopped or the chain has stalled.
@@ -125,10 +125,11 @@ mod tests {
                 block_time: Duration::from_secs(1),
                 overdue_at: None,
                 validators: vec![Validator { name, power: 1, voted }],
+                votes_show_within: 2,
                 peers: Vec::new(),
                 peer_minimum: None,
             };
-            signs_beyond(&state, &member, read, 2)
+            signs_beyond(&state, &member, read)
         };
         assert!(signs(40, Some(99)), "the key has moved");
         assert!(!signs(90, Some(100)), "it has just crashed, with a late reading");

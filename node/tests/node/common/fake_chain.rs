@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
@@ -91,6 +90,7 @@ impl Chain for FakeChain {
                 validator(member("n4"), 10, self.vote_of_n4.load(Ordering::SeqCst)),
                 validator(foreign(), 5, height),
             ],
+            votes_show_within: 2,
             peers: peers([2, 3, 4, 9]),
             peer_minimum: Some(PeerMinimum { setting: "MinPeers", count: 5, local: 1 }),
         })
@@ -98,10 +98,6 @@ impl Chain for FakeChain {
 
     async fn conflicts(&self, _: Duration) -> Vec<Conflict> {
         self.conflicts.borrow().clone()
-    }
-
-    async fn peers_of(&self, _: &MemberId, _: Duration) -> Option<Vec<Peer>> {
-        Some(peers([1, 2, 3, 8]))
     }
 
     async fn explain_stall(&self, _: &ChainState, _: Duration) -> String {

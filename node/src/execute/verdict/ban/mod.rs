@@ -62,7 +62,7 @@ impl Executor {
         let window = window.max(WINDOW_MIN);
         let (concluded, state) = self.watch_chain(chain, (order, before), window).await;
         let (effect, said) = match concluded {
-            Ok(conclusion) => self.describe(chain, (order, state.as_ref()), conclusion).await,
+            Ok(conclusion) => self.describe((order, state.as_ref()), conclusion),
             Err(why) => (Effect::Inconclusive, why.to_owned()),
         };
         let after = witness(state.as_ref(), self.banned_member(order).as_ref());
@@ -99,7 +99,7 @@ impl Executor {
             let at = began.elapsed();
             let (concluded, pause) = match &state {
                 Some(own) if !own.is_overdue() => {
-                    watch.votes_show_within = chain.votes_show_within(own);
+                    watch.votes_show_within = own.votes_show_within;
                     let why = "too few blocks have come since the ban; this agent goes on watching";
                     (watch.by_own(own, at).ok_or(why), POLL)
                 }
@@ -132,9 +132,8 @@ impl Executor {
         view.order_for(&self.cluster, &self.name).is_some_and(|slot| slot.token == order.token())
     }
 
-    async fn describe(
+    fn describe(
         &self,
-        chain: &dyn Chain,
         (order, state): (&VerifiedDecision, Option<&ChainState>),
         conclusion: Conclusion,
     ) -> (Effect, String) {
@@ -176,7 +175,7 @@ impl Executor {
                 format!("no block is due, so the chain and the votes of {target} were not checked"),
             ),
             Conclusion::Relayed { voted } => {
-                let relays = self.relays(chain, order, state).await;
+                let relays = self.relays(order, state);
                 let said =
                     format!("{target} still votes (block {voted}), so other nodes relay for it");
                 (Effect::Ineffective, format!("{said}; {relays}"))
@@ -205,30 +204,18 @@ impl Executor {
     }
 
     /// Names the nodes that may relay for the target, and gives the next step.
-    async fn relays(
-        &self,
-        chain: &dyn Chain,
-        order: &VerifiedDecision,
-        state: Option<&ChainState>,
-    ) -> String {
+    fn relays(&self, order: &VerifiedDecision, state: Option<&ChainState>) -> String {
         const STEP: &str = "stop every node that signs with its key, or ban it on the relays too, \
                             for example with an enforcer's agent";
-        let (target, deadline) = (self.banned_member(order), self.deadlines.measure);
-        let listed = match &target {
-            Some(target) => timeout(deadline * 2, chain.peers_of(target, deadline)).await.ok(),
-            None => None,
-        };
+        let target = self.banned_member(order);
         let view = self.view.borrow().clone();
         let executors = order.decision().proposal.executor.iter();
         let beside =
             executors.filter_map(|name| Some(&view.history()?.charter().agent(name)?.member));
         let covered: BTreeSet<&MemberId> = beside.chain(target.as_ref()).collect();
-        let of_target = names(&listed.flatten().unwrap_or_default(), &covered);
-        let of_own = state.and_then(|state| names(&state.peers, &covered));
-        match (of_target, of_own) {
-            (Some(names), _) => format!("its node lists {names} as peers without the ban; {STEP}"),
-            (None, Some(names)) => format!("this node's peers without the ban are {names}; {STEP}"),
-            (None, None) => format!(
+        match state.and_then(|state| names(&state.peers, &covered)) {
+            Some(names) => format!("this node's peers without the ban are {names}; {STEP}"),
+            None => format!(
                 "no peer without the ban is known here, so see the other executors' outcomes; {STEP}"
             ),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 
-use crate::action::chain::ChainState;
+use crate::action::chain::{ChainState, EVERY_VOTE_SHOWS};
 use crate::action::{Measure, Witness};
 use crate::execute::verdict::baseline::value;
 use crate::reading::OtherNodes;
@@ -21,8 +21,6 @@ const LATE: &str = "late";
 const OVERDUE: &str = "overdue";
 const IDLE: &str = "not-due";
 
-/// The default of `Chain::votes_show_within`. A greater value means that only proposals show for certain.
-const EVERY_VOTE_SHOWS: u64 = 2;
 /// The time that the other executors get to apply the ban. Until then they may relay for the target.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long a state must last before anything follows from it. Readings travel for about as long.
@@ -96,7 +94,7 @@ impl<T: PartialEq> Lasting<T> {
 /// The state of one verification. Times count from its start, when the ban is in place on this host.
 #[derive(Debug)]
 pub(super) struct Watch {
-    /// The adapter's newest answer to the method of that name.
+    /// The newest [`ChainState::votes_show_within`]. Above [`EVERY_VOTE_SHOWS`], only proposals show for certain.
     pub(super) votes_show_within: u64,
     target: Option<MemberId>,
     height_before: Option<u64>,
@@ -262,6 +260,7 @@ mod tests {
             block_time: seconds(1),
             overdue_at: Some(seconds(8)),
             validators: vec![validator("n1", Some(height)), validator("n4", voted)],
+            votes_show_within: 2,
             peers: vec![Peer { address: [192, 0, 2, 2].into(), member: None }],
             peer_minimum: None,
         }
