@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -35,9 +34,6 @@ pub trait Chain: Send + Sync + fmt::Debug {
     /// The adapter has verified them. It is called about once a second. Each keeps an alarm up, so it
     /// must stay for some minutes.
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict>;
-
-    /// Takes the other members' newest readings. It is called about once a second.
-    fn hear(&self, _others: Arc<Others>) {}
 
     /// Returns the digest of the own node's state after the block at `height`, if the node tells it.
     async fn state_digest(&self, _height: u64, _deadline: Duration) -> Option<Word> {

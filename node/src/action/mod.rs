@@ -10,9 +10,12 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
+pub(crate) mod addresses;
 pub mod alone;
+pub(crate) mod ban;
 pub mod chain;
 mod declared;
+pub(crate) mod evidence;
 pub(crate) mod fencing;
 mod forecast;
 pub mod operation;
@@ -399,6 +402,9 @@ pub struct Finding {
     pub params: Vec<Param>,
     /// Digests of the evidence, if any.
     pub evidence: Vec<Digest>,
+    /// For a stall, whether this agent's own member still takes part in consensus. If so, its agent lets the
+    /// other candidates go first.
+    pub takes_part: bool,
 }
 
 /// An adapter's capabilities and limitations.

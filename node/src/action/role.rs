@@ -8,9 +8,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{AdapterName, Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
 
 use super::alone::StartAlone;
-use super::chain::Chain;
+use super::chain::{Chain, Others};
 use super::operation::Operations;
 pub use super::starts::Starts;
 use super::{Action, Adapter, Finding, MemberReader, Observation, Precondition, Snapshots};
@@ -27,6 +28,8 @@ pub struct Roles<'a> {
     pub reader: Option<&'a dyn MemberReader>,
     pub starts: Option<&'a dyn Starts>,
     pub chain: Option<&'a dyn Chain>,
+    /// The cell from which a chain reads the other members' newest readings.
+    pub others: Option<&'a watch::Sender<Arc<Others>>>,
     pub rehearsal: Option<&'a dyn StartAlone>,
     /// The system's part in the restarts that another adapter executes.
     pub restarts: Option<&'a dyn Operations>,
@@ -44,6 +47,7 @@ impl Roles<'_> {
             reader: self.reader.or(other.reader),
             starts: self.starts.or(other.starts),
             chain: self.chain.or(other.chain),
+            others: self.others.or(other.others),
             rehearsal: self.rehearsal.or(other.rehearsal),
             restarts: self.restarts.or(other.restarts),
         }
@@ -122,12 +126,6 @@ pub trait Detector: Send + Sync + fmt::Debug {
     /// For `force-view-change` it returns one finding for each candidate, best first. It is called
     /// once a second for that kind, and every five seconds for others.
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding>;
-
-    /// Returns whether this agent's own member still takes part in consensus during `stall`, which
-    /// [`find`](Self::find) returned. If so, its agent lets the other candidates go first.
-    async fn takes_part(&self, _stall: &Finding, _deadline: Duration) -> bool {
-        false
-    }
 }
 
 /// The role of an adapter that keeps a list of banned peers.

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use tokio::sync::watch;
+
 use super::alone::StartAlone;
-use super::chain::Chain;
+use super::chain::{Chain, Others};
 use super::operation::Operations;
-use super::role::{Bans, ClusterView, Detector, Starts};
+use super::role::{ClusterView, Detector, Starts};
 use super::{Adapter, MemberReader};
 
 /// The primitives of one system on this host. It leaves out those that it lacks.
@@ -19,8 +21,9 @@ pub struct System {
     pub reader: Option<Arc<dyn MemberReader>>,
     pub cluster: Option<Arc<dyn ClusterView>>,
     pub chain: Option<Arc<dyn Chain>>,
+    /// The cell that the agent fills with the other members' newest readings, about once a second.
+    pub others: Option<watch::Sender<Arc<Others>>>,
     pub detector: Option<Arc<dyn Detector>>,
-    pub bans: Option<Arc<dyn Bans>>,
     pub starts: Option<Arc<dyn Starts>>,
     pub rehearsal: Option<Arc<dyn StartAlone>>,
     /// Its part in the restarts of its member.

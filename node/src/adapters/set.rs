@@ -13,7 +13,7 @@ use quorate_attest::watch::HostMode;
 
 use super::EvidenceCheck;
 use super::registry::{is_capability, parameters_of};
-use crate::action::chain::Chain;
+use crate::action::chain::{Chain, Others};
 use crate::action::role::{ClusterView, MemberControl, Starts};
 use crate::action::{
     Action, Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused,
@@ -152,6 +152,13 @@ impl Adapters {
         let hook = self.evidence.iter().filter_map(|evidence| evidence.program().cloned());
         let hook = hook.map(|program| ("[evidence] command".to_owned(), program));
         self.guarded.programs.all().into_iter().chain(hook).collect()
+    }
+
+    /// Gives the chain the other members' newest readings.
+    pub(crate) fn tell_chain(&self, others: &Arc<Others>) {
+        for cell in self.guarded.adapters.iter().filter_map(|adapter| adapter.roles().others) {
+            cell.send_replace(Arc::clone(others));
+        }
     }
 
     /// Returns the member's data directory, if the gate knows it.

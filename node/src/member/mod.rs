@@ -1,14 +1,11 @@
 //! The member on this host: its service manager, its programs, its disks and the copies of its data.
 //! Nothing here knows the log or the charter.
 
-pub(crate) mod addresses;
-pub(crate) mod ban;
 pub(crate) mod bolt;
 pub(crate) mod command;
 pub(crate) mod container;
 pub(crate) mod copies;
 pub(crate) mod crc;
-pub(crate) mod evidence;
 pub(crate) mod footprint;
 pub(crate) mod forensic;
 pub(crate) mod membership;

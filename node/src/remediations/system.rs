@@ -77,10 +77,11 @@ impl Adapter for SystemAdapter {
             cluster: system.cluster.as_deref(),
             member: None,
             detector: system.detector.as_deref(),
-            bans: system.bans.as_deref(),
+            bans: None,
             reader: system.reader.as_deref(),
             starts: system.starts.as_deref(),
             chain: system.chain.as_deref(),
+            others: system.others.as_ref(),
             rehearsal: system.rehearsal.as_deref(),
             restarts: system.restarts.as_deref(),
         };

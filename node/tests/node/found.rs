@@ -29,6 +29,7 @@ fn stall(member: &str, signal: &str, params: &[&str]) -> Finding {
         target: format!("member:{member}").parse().expect("a target"),
         params: params.iter().map(|param| param.parse().expect("a parameter")).collect(),
         evidence: Vec::new(),
+        takes_part: false,
     }
 }
 

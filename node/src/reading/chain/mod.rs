@@ -50,15 +50,18 @@ pub(crate) struct ChainSight {
     pub(crate) digests: Arc<Vec<StateDigest>>,
 }
 
+/// Takes the other members' newest readings.
+type Tell<'a> = &'a (dyn Fn(Arc<Others>) + Sync);
+
 /// Keeps `sight` current, for ever.
 pub(crate) async fn follow_chain(
-    chain: &dyn Chain,
+    (chain, tell): (&dyn Chain, Tell<'_>),
     readings: Option<&Readings>,
     sight: &watch::Sender<ChainSight>,
 ) {
     let follow_others = async {
         if let Some(readings) = readings {
-            others::follow(chain, readings, sight).await;
+            others::follow(tell, readings, sight).await;
         }
     };
     // A slow explanation of a stall must not delay a conflict.
@@ -243,7 +246,7 @@ mod tests {
             assert!(seen.wait_for(|it| it.stall.is_none()).await.unwrap().state.is_some());
         };
         tokio::select! {
-            () = follow_chain(&node, None, &sight) => panic!("it runs for ever"),
+            () = follow_chain((&node, &drop), None, &sight) => panic!("it runs for ever"),
             told = tokio::time::timeout(Duration::from_secs(20), story) => told.unwrap(),
         }
     }

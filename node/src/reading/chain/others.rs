@@ -12,8 +12,8 @@ use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{ChainSight, DEADLINE, height_beyond, ticks};
-use crate::action::chain::{Chain, ChainState, Other, OtherState, Others};
+use super::{ChainSight, DEADLINE, Tell, height_beyond, ticks};
+use crate::action::chain::{ChainState, Other, OtherState, Others};
 use crate::host::patience::timeout;
 use crate::probe::Reading;
 use crate::reading::Readings;
@@ -28,11 +28,7 @@ const IN_FLIGHT: u64 = 2;
 const LINGERS: Duration = Duration::from_secs(150);
 
 /// Keeps the other members in `sight` and in the adapter current, for ever.
-pub(super) async fn follow(
-    chain: &dyn Chain,
-    readings: &Readings,
-    sight: &watch::Sender<ChainSight>,
-) {
+pub(super) async fn follow(tell: Tell<'_>, readings: &Readings, sight: &watch::Sender<ChainSight>) {
     let (mut tick, mut listed) = (ticks(), Instant::now());
     loop {
         tick.tick().await;
@@ -43,7 +39,7 @@ pub(super) async fn follow(
         } else if listed.elapsed() < KEPT {
             continue;
         }
-        chain.hear(others.clone().unwrap_or_default());
+        tell(others.clone().unwrap_or_default());
         sight.send_modify(|it| (it.others, it.networks) = (others, networks.unwrap_or_default()));
     }
 }

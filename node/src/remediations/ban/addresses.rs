@@ -11,10 +11,10 @@ use quorate_attest::remediation::Kind;
 use quorate_platform::resolve;
 
 use super::labelled;
+use crate::action::addresses::{AddressRules, Endpoint, FORMS};
+use crate::action::ban::{Entries, Listing};
 use crate::action::{Action, PrepareRefused};
 use crate::host::join::join_all;
-use crate::member::addresses::{AddressRules, Endpoint, FORMS};
-use crate::member::ban::{Entries, Listing};
 use crate::observe::peers::Peers;
 
 /// A parsed target.

@@ -12,9 +12,9 @@ use serde::Deserialize;
 
 use super::BanProcedure;
 use crate::action::Adapter;
+use crate::action::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::action::step::StepError;
 use crate::action::system::System;
-use crate::member::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::remediations::table::{AdapterConfigError, Table};

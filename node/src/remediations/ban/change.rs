@@ -8,9 +8,9 @@ use std::time::Duration;
 use quorate_attest::id::Word;
 
 use super::{BanProcedure, labelled, lacking};
+use crate::action::ban::{Change, Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
 use crate::action::step::{Done, StepError};
 use crate::action::{Execution, Order};
-use crate::member::ban::{Change, Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
 use crate::member::text::list;
 use crate::member::wait::Wait;
 

@@ -1,4 +1,4 @@
-//! `ban-peer` and `unban-peer`, over a system's [`BanList`](crate::member::ban::BanList).
+//! `ban-peer` and `unban-peer`, over a system's [`BanList`](crate::action::ban::BanList).
 //!
 //! Bans are temporary, and others may use the same list. So a peer that is already listed is not banned
 //! again, and a rollback removes only the entries that its ban added.
@@ -23,13 +23,13 @@ use tokio::sync::watch;
 
 use self::addresses::Peer;
 use self::change::Goal;
+pub(crate) use crate::action::ban::PARAMETERS;
+use crate::action::ban::{Enforcement, Entries, Listing, Naming, Wanted};
 use crate::action::role::{Bans, Roles};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
     Plan, Precondition, PrepareRefused, Prepared,
 };
-pub(crate) use crate::member::ban::PARAMETERS;
-use crate::member::ban::{Enforcement, Entries, Listing, Naming, Wanted};
 use crate::member::text::list;
 use crate::observe::peers::Peers;
 

@@ -15,11 +15,11 @@ use serde_json::Value;
 
 use super::BanProcedure;
 use crate::action::Adapter;
+use crate::action::addresses::{AddressRules, MembersConfig};
+use crate::action::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::action::step::StepError;
 use crate::action::system::System;
 use crate::host::program::{Program, Stdout};
-use crate::member::addresses::{AddressRules, MembersConfig};
-use crate::member::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::remediations::table::{AdapterConfigError, Table};

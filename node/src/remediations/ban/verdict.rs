@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Effect;
 
 use super::{BanProcedure, lacking, within, witness};
+use crate::action::ban::{Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
 use crate::action::{Measure, MeasuredEffect};
-use crate::member::ban::{Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
 use crate::member::text::list;
 use crate::member::wait::Wait;
 

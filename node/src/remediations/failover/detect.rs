@@ -157,6 +157,7 @@ impl Detector for Promote {
                 target: format!("member:{lost}").parse().ok()?,
                 params: Vec::new(),
                 evidence: Vec::new(),
+                takes_part: false,
             })
         };
         found.ok().flatten().and_then(finding).into_iter().collect()

@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::action::Adapter;
+use crate::action::addresses::{AddressRules, MembersConfig};
+use crate::action::ban::{BanList, Change, Enforcement, Listing, Moment, Naming, Passage, Wanted};
 use crate::action::step::StepError;
 use crate::action::system::System;
-use crate::member::addresses::{AddressRules, MembersConfig};
-use crate::member::ban::{BanList, Change, Enforcement, Listing, Moment, Naming, Passage, Wanted};
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::remediations::ban::BanProcedure;

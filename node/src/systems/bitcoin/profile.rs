@@ -1,6 +1,6 @@
 //! Bitcoin Core's profile.
 
-use crate::member::ban;
+use crate::action::ban;
 use crate::profile::Profile;
 
 pub(crate) fn profile() -> Profile {

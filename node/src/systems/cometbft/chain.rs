@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,7 +13,7 @@ use super::rpc::{Link, Node, within};
 use super::settings::Settings;
 use super::snapshot::Look;
 use crate::action::chain::{
-    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Others, Peer, Validator, ValidatorName,
+    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Peer, Validator, ValidatorName,
 };
 use crate::host::join::join_all;
 
@@ -58,10 +57,6 @@ impl Chain for CometAdapter {
 
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict> {
         self.find_conflicts(deadline).await
-    }
-
-    fn hear(&self, others: Arc<Others>) {
-        self.others.send_replace(others);
     }
 
     async fn state_digest(&self, height: u64, deadline: Duration) -> Option<Word> {

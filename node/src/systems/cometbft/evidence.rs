@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256, Sha512};
 
-use crate::member::evidence::{Protocol, Tip};
+use crate::action::evidence::{Protocol, Tip};
 
 /// The vote types prevote and precommit.
 const VOTE_TYPES: [i32; 2] = [1, 2];
@@ -30,19 +30,6 @@ pub(crate) const PROTOCOL: Protocol = Protocol {
     tip,
     conflict,
 };
-
-pub(crate) struct CometBft;
-
-impl CometBft {
-    pub(super) fn key(text: &str) -> Result<VerifyingKey, &'static str> {
-        key(text)
-    }
-
-    #[cfg(test)]
-    pub(super) fn conflict(evidence: &str, key: &VerifyingKey, chain: &str) -> Result<u64, String> {
-        conflict(evidence, key.as_bytes(), chain)
-    }
-}
 
 /// Parses a validator's public key, or describes the expected form.
 pub(super) fn key(text: &str) -> Result<VerifyingKey, &'static str> {

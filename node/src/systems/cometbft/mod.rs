@@ -32,7 +32,6 @@ use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell, watch};
 
 use self::conflicts::Search;
-pub(crate) use self::evidence::CometBft;
 use self::halt::HaltWatch;
 use self::rpc::{Node, Rpc, within};
 use self::settings::Timeouts;
@@ -46,7 +45,6 @@ use crate::member::site::Site;
 use crate::observe::agent_state::AgentState;
 use crate::observe::peers::Peers;
 use crate::profile::HostPort;
-use crate::remediations::ban::evidence::chain::Protocol as _;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::HttpAddress;
 
@@ -87,6 +85,7 @@ fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfi
         reader: Some(node.clone()),
         cluster: Some(node.clone()),
         chain: Some(node.clone()),
+        others: Some(node.others.clone()),
         restarts: Some(node),
         ..System::default()
     };
@@ -129,7 +128,7 @@ impl CometAdapter {
             }
             p2p.parse::<HostPort>().map_err(|why| table.refuse("nodes.p2p", &p2p, why))?;
             // The key is not quoted, in case it is a secret one.
-            let key = key.map(|key| CometBft::key(key.trim())).transpose();
+            let key = key.map(|key| evidence::key(key.trim())).transpose();
             let key = key.map_err(|form| refuse(format!("its key is not {form}")))?;
             if nodes.iter().any(|it| it.member == member) {
                 return Err(refuse("it is listed twice".to_owned()));

@@ -18,9 +18,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::evidence::extract;
+use super::CometAdapter;
+use super::evidence::{PROTOCOL, extract};
 use super::settings::{Settings, Timeouts};
-use super::{CometAdapter, CometBft};
 use crate::action::chain::{Chain as _, ChainState, Other, OtherState, Others, ValidatorName};
 use crate::action::operation::Operations as _;
 use crate::action::{Action, MemberReader as _, Permits};
@@ -28,7 +28,6 @@ use crate::host::GateConfig;
 use crate::member::site::Site;
 use crate::observe::guarded::GuardedSystems;
 use crate::probe::ProbeConfig;
-use crate::remediations::ban::evidence::chain::Protocol as _;
 use crate::remediations::operation::await_effect;
 use crate::remediations::table::Table;
 
@@ -141,7 +140,7 @@ impl Stage {
             (member.parse().unwrap(), Other { state, height: Some(n2) })
         };
         let members = MEMBERS[1..].iter().zip(states).map(other).collect();
-        self.adapter.hear(Arc::new(Others { members, height: Some(confirmed) }));
+        self.adapter.others.send_replace(Arc::new(Others { members, height: Some(confirmed) }));
     }
 
     /// Sets the answers of n1.
@@ -415,8 +414,8 @@ async fn a_duplicate_vote_of_the_last_hour_is_found_if_it_verifies() {
 fn evidence_is_read_from_every_form_of_an_answer() {
     for recorded in recordings() {
         let check = |member: &str, evidence: &Value| {
-            let key = CometBft::key(recorded["keys"][member].as_str().unwrap()).unwrap();
-            CometBft::conflict(&evidence.to_string(), &key, &"recorded".to_owned())
+            let key = (PROTOCOL.key)(recorded["keys"][member].as_str().unwrap()).unwrap();
+            (PROTOCOL.conflict)(&evidence.to_string(), &key, "recorded")
         };
         let cut = |evidence: &Value| extract(evidence.to_string().as_bytes());
         let piece = recorded["block"]["block"]["evidence"]["evidence"][0].clone();

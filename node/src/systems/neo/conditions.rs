@@ -177,7 +177,7 @@ impl NeoAdapter {
         let target = self.own_target().parse().ok()?;
         let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
         let is_alone = self.alone(chain, &self.own.member).iter().all(Precondition::holds);
-        is_alone.then_some(Finding { signal, target, params, evidence })
+        is_alone.then_some(Finding { signal, target, params, evidence, takes_part: false })
     }
 
     pub(super) async fn conditions(

@@ -49,12 +49,16 @@ impl NeoAdapter {
             }
             return None;
         }
+        // The listener shows who has stopped, and those are listed first already.
+        let takes_part = !self.listener.is_listening()
+            && self.round(height).await.is_ok_and(|it| it.service == Service::Working);
         let finding = |at: &usize| {
             Some(Finding {
                 signal: STALLED.to_owned(),
                 target: format!("member:{}", diagnosis.stall.seats[*at].member).parse().ok()?,
                 params: vec![format!("{HEIGHT} {height}").parse().ok()?],
                 evidence: Vec::new(),
+                takes_part,
             })
         };
         cure.candidates().iter().map(finding).collect()

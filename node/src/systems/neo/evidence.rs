@@ -15,7 +15,7 @@ use p256::{ProjectivePoint, PublicKey};
 use serde_json::{Value, json};
 
 use super::message::{Body, Message, Payload};
-use crate::member::evidence::{Protocol, Tip};
+use crate::action::evidence::{Protocol, Tip};
 
 /// Its chain id is the network magic.
 pub(crate) const PROTOCOL: Protocol = Protocol {

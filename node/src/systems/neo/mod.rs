@@ -216,6 +216,7 @@ fn system(node: NeoAdapter) -> Arc<dyn Adapter> {
         reader: Some(node.clone()),
         cluster: Some(node.clone()),
         chain: Some(node.clone()),
+        others: Some(node.others.clone()),
         detector: Some(node.clone()),
         restarts: Some(node),
         procedures: vec![actions.adapter()],
@@ -360,12 +361,5 @@ impl Detector for NeoAdapter {
         } else {
             Vec::new()
         }
-    }
-
-    async fn takes_part(&self, stall: &Finding, _deadline: Duration) -> bool {
-        let height = stall.params.first().and_then(|height| height.value.as_str().parse().ok());
-        // The listener shows who has stopped, and those are listed first already.
-        let Some(height) = height.filter(|_| !self.listener.is_listening()) else { return false };
-        self.round(height).await.is_ok_and(|it| it.service == consensus_log::Service::Working)
     }
 }

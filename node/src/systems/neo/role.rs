@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,8 +19,7 @@ use super::reading::NO_BLOCK;
 use super::traffic::turn;
 use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
-    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Others, Peer, PeerMinimum, Validator,
-    ValidatorName,
+    Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Peer, PeerMinimum, Validator, ValidatorName,
 };
 use crate::host::join::join_all;
 use crate::host::patience;
@@ -79,10 +77,6 @@ impl Chain for NeoAdapter {
             });
             proposals.chain(commits).collect()
         })
-    }
-
-    fn hear(&self, others: Arc<Others>) {
-        self.others.send_replace(others);
     }
 
     async fn state_digest(&self, height: u64, deadline: Duration) -> Option<Word> {

@@ -26,7 +26,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::member::ban::{Moment, Passage, Refusal};
+use crate::action::ban::{Moment, Passage, Refusal};
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::{Access, HttpAddress, Stream, secret};

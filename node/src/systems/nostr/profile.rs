@@ -1,6 +1,6 @@
 //! The profiles of nostr relays: any relay with NIP-86, and nostream.
 
-use crate::member::ban;
+use crate::action::ban;
 use crate::profile::{Build, Profile};
 
 pub(crate) fn nip86() -> Profile {

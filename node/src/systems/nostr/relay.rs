@@ -12,11 +12,11 @@ use quorate_platform::resolve;
 use super::flood::{FloodConfig, Meter};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::{Control, ControlConfig, is_pubkey};
+use crate::action::ban::{BanList, Change, Enforcement, Listing, Moment, Naming, Passage};
 use crate::action::role::{ClusterView, Detector};
 use crate::action::step::StepError;
 use crate::action::system::System;
 use crate::action::{Adapter, ConditionResult, Finding};
-use crate::member::ban::{BanList, Change, Enforcement, Listing, Moment, Naming, Passage};
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
 use crate::remediations::ban::BanProcedure;
@@ -190,7 +190,13 @@ impl Detector for Relay {
         }
         let findings = found.into_iter().filter_map(|(key, (signal, proof))| {
             let (signal, target) = (signal.to_owned(), format!("pubkey:{key}").parse().ok()?);
-            Some(Finding { signal, target, params: Vec::new(), evidence: vec![proof] })
+            Some(Finding {
+                signal,
+                target,
+                params: Vec::new(),
+                evidence: vec![proof],
+                takes_part: false,
+            })
         });
         findings.collect()
     }

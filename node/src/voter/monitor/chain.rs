@@ -44,7 +44,8 @@ impl Monitor {
             let readings = self.readings();
             task.spawn(async move {
                 let (agent, Some(chain)) = (adapters.agent(), adapters.chain()) else { return };
-                follow_chain(chain, Some(&readings), agent.chain()).await;
+                let tell = |others| adapters.tell_chain(&others);
+                follow_chain((chain, &tell), Some(&readings), agent.chain()).await;
             });
         }
         task

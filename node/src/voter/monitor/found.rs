@@ -43,22 +43,14 @@ pub(super) struct TrackedFinding {
 pub(super) struct AdapterFindings {
     kind: Kind,
     findings: Vec<Finding>,
-    takes_part: bool,
 }
 
 async fn look(adapter: &dyn Adapter, kind: Kind) -> AdapterFindings {
     let Some(detector) = adapter.roles().detector else {
-        return AdapterFindings { kind, findings: Vec::new(), takes_part: false };
+        return AdapterFindings { kind, findings: Vec::new() };
     };
     let found = patience::timeout(LOOK, detector.find(kind, LOOK)).await;
-    let findings = found.unwrap_or_default();
-    let takes_part = match findings.first() {
-        Some(stall) if kind == Kind::ForceViewChange => {
-            patience::timeout(LOOK, detector.takes_part(stall, LOOK)).await.unwrap_or_default()
-        }
-        Some(_) | None => false,
-    };
-    AdapterFindings { kind, findings, takes_part }
+    AdapterFindings { kind, findings: found.unwrap_or_default() }
 }
 
 /// By the remedy and whom it concerns.
@@ -111,11 +103,13 @@ impl Monitor {
     pub(super) fn take_found(&self, state: &mut MonitorState, looks: Vec<AdapterFindings>) {
         let now = self.clock.now();
         state.looking = CallState::No;
-        for AdapterFindings { kind, findings, takes_part } in looks {
+        for AdapterFindings { kind, findings } in looks {
             let all = std::mem::take(&mut state.found).into_iter();
             let (before, others): (AllFound, AllFound) = all.partition(|((of, _), _)| *of == kind);
             state.found = others;
-            for (rank, finding) in findings.into_iter().enumerate() {
+            for (rank, mut finding) in findings.into_iter().enumerate() {
+                // A change of this alone does not make it a new finding.
+                let takes_part = std::mem::take(&mut finding.takes_part);
                 let place = (kind, finding.target.clone());
                 let known = before.get(&place).filter(|known| known.finding == finding);
                 if known.is_none() {

@@ -69,8 +69,8 @@ impl Site {
             (format!("n{}", at + 2).parse().expect("a member"), Other { state, height })
         };
         let members = heights.into_iter().enumerate().map(other).collect();
-        let chain = self.adapter.roles().chain.expect("a chain");
-        chain.hear(Arc::new(Others { members, height: confirmed }));
+        let others = self.adapter.roles().others.expect("a chain");
+        others.send_replace(Arc::new(Others { members, height: confirmed }));
     }
 }
 
@@ -335,8 +335,8 @@ async fn one_false_reading_prevents_no_view_change_but_a_confirmed_block_does() 
 #[tokio::test]
 async fn a_view_change_needs_another_validators_height() {
     let site = told(r#"{"committed":false}"#).await;
-    let chain = site.adapter.roles().chain.expect("a chain");
-    chain.hear(Arc::default());
+    let others = site.adapter.roles().others.expect("a chain");
+    others.send_replace(Arc::default());
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
     let unmet = prepared.unmet().expect("it may be behind");
     assert_eq!((unmet.name.as_str(), unmet.held), ("height-compared", ConditionResult::Unknown));
@@ -355,7 +355,7 @@ async fn a_view_change_needs_another_validators_height() {
     for (height, wanted) in [(HEIGHT + 1, Some("height-compared")), (HEIGHT, None)] {
         let n2 = Other { state: OtherState::Runs, height: Some(height) };
         let members = [("n2".parse().expect("a member"), n2)].into();
-        chain.hear(Arc::new(Others { members, height: None }));
+        others.send_replace(Arc::new(Others { members, height: None }));
         let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
         assert_eq!(prepared.unmet().map(|unmet| unmet.name.as_str()), wanted, "{height}");
     }
@@ -824,10 +824,7 @@ async fn without_a_listener_the_log_tells_the_kind_of_stall_and_what_is_done() {
         let targets: Vec<&str> = found.iter().map(|it| it.target.as_str()).collect();
         assert_eq!(targets.join(" ").replace("member:", ""), candidates, "{explained}");
         if let Some(first) = found.first() {
-            assert_eq!(
-                site.adapter.roles().detector.expect("a detector").takes_part(first, SOON).await,
-                log == SPLIT
-            );
+            assert_eq!(first.takes_part, log == SPLIT);
         }
     }
 }
@@ -883,7 +880,7 @@ async fn votes_come_from_the_primaries_and_an_agent_is_no_peer() {
     let state = chain.state(SOON).await.expect("a state");
     let voted: Vec<_> = state.validators.iter().map(|it| it.voted).collect();
     assert_eq!(voted, [Some(100), Some(97), Some(98), Some(0)]);
-    assert_eq!((state.peers.len(), chain.votes_show_within(&state)), (3, 4));
+    assert_eq!((state.peers.len(), state.votes_show_within), (3, 4));
     assert_eq!(state.peer_minimum.map(|it| (it.count, it.local)), Some((3, 0)));
     assert_eq!(state.overdue_at, Some(Duration::from_secs(14)));
 }

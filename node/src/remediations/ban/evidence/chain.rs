@@ -11,9 +11,8 @@ use quorate_platform::file;
 use serde::Deserialize;
 
 use super::{EvidenceTable, Offence, invalid};
+use crate::action::evidence::{Protocol, Tip};
 use crate::host::patience;
-pub(crate) use crate::member::evidence::Protocol;
-use crate::member::evidence::Tip;
 use crate::probe::json_rpc;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 

@@ -61,6 +61,7 @@ impl FindingJson {
             target: self.target.parse().ok()?,
             params: self.params.into_iter().map(param).collect::<Option<_>>()?,
             evidence: self.evidence.iter().map(|one| one.parse().ok()).collect::<Option<_>>()?,
+            takes_part: false,
         })
     }
 }

@@ -14,9 +14,9 @@ use quorate_attest::id::{Digest, Word};
 use quorate_attest::remediation::Kind;
 
 use super::addresses::AddressRules;
-use crate::action::role::ClusterView;
-use crate::action::step::StepError;
-use crate::action::{ConditionResult, Parameters};
+use super::role::ClusterView;
+use super::step::StepError;
+use super::{ConditionResult, Parameters};
 
 /// The kinds that every ban list executes.
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);
