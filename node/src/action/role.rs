@@ -10,7 +10,7 @@ use quorate_attest::id::{AdapterName, Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use super::alone::StartAlone;
+use super::alone::{AloneSettings, StartAlone};
 use super::chain::{Chain, Others};
 use super::operation::Operations;
 pub use super::starts::Starts;
@@ -31,6 +31,7 @@ pub struct Roles<'a> {
     /// The cell from which a chain reads the other members' newest readings.
     pub others: Option<&'a watch::Sender<Arc<Others>>>,
     pub rehearsal: Option<&'a dyn StartAlone>,
+    pub alone: Option<&'a AloneSettings>,
     /// The system's part in the restarts that another adapter executes.
     pub restarts: Option<&'a dyn Operations>,
 }
@@ -49,6 +50,7 @@ impl Roles<'_> {
             chain: self.chain.or(other.chain),
             others: self.others.or(other.others),
             rehearsal: self.rehearsal.or(other.rehearsal),
+            alone: self.alone.or(other.alone),
             restarts: self.restarts.or(other.restarts),
         }
     }

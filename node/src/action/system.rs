@@ -14,7 +14,7 @@ use super::{Adapter, MemberReader};
 #[derive(Debug, Clone, Default)]
 #[allow(missing_docs, reason = "each role is what its type describes")]
 pub struct System {
-    /// Its name in messages.
+    /// Its name in messages. Without one, it has that of its first procedure.
     pub name: &'static str,
     /// Limitations of the real system.
     pub gaps: &'static [&'static str],

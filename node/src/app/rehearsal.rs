@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 
 use crate::action::alone::{Footprint, NO_STEPS};
-use crate::action::{Action, Permits, Prepared, Witness, plan_of};
+use crate::action::{Action, Permits};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::drill::recovery::{self, Outcome};
@@ -105,16 +105,16 @@ async fn run(mut config: Config) -> Result<Value, String> {
     let kind = recovery::kind_of(&adapters);
     let adapter = adapters.of(kind).map_err(|_| NO_STEPS)?;
     let steps = adapter.roles().rehearsal.ok_or(NO_STEPS)?;
-    let prepared = prepared(kind, &config)?;
+    let action = action(kind, &config)?;
     match step {
         Step::Plan => {
-            let plan = plan(&config, &adapters, steps.footprint().await?).await?;
+            let plan = plan(&config, &adapters, steps.footprint(true).await?).await?;
             serde_json::to_value(plan).map_err(text)
         }
         Step::Before(_) => {
             // In the sandbox, the data directory is the copy.
             Marks::of(&config).remove().map_err(text)?;
-            let kept = rehearsal::before(steps, prepared, config.verify).await?;
+            let kept = rehearsal::before(steps, action, config.verify).await?;
             serde_json::to_value(kept).map_err(text)
         }
         Step::Start(command) => {
@@ -125,7 +125,8 @@ async fn run(mut config: Config) -> Result<Value, String> {
         }
         Step::After(_, kept) => {
             let counts_anew = adapter.roles().starts.is_some_and(|it| it.begins_history());
-            rehearsal::after(steps, prepared, (kept, counts_anew), config.verify)
+            let settings = adapter.roles().alone.cloned().unwrap_or_default();
+            rehearsal::after((steps, &settings), action, (kept, counts_anew), config.verify)
                 .await
                 .map(Value::from)
         }
@@ -135,13 +136,11 @@ async fn run(mut config: Config) -> Result<Value, String> {
     }
 }
 
-/// Returns a request that leaves only this member, and has no witness.
-fn prepared(kind: Kind, config: &Config) -> Result<Prepared, String> {
+/// Returns a request that leaves only this member.
+fn action(kind: Kind, config: &Config) -> Result<Action, String> {
     let target = format!("cluster:{}", config.cluster).parse().map_err(text)?;
     let params = vec![format!("survivor {}", config.member).parse().map_err(text)?];
-    let action = Action { kind, target, params };
-    let plan = plan_of(&"rehearsal".parse().map_err(text)?, &action);
-    Ok(Prepared { action, plan, witness: Witness::default(), preconditions: Vec::new() })
+    Ok(Action { kind, target, params })
 }
 
 impl MemberCommand {

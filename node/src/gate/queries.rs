@@ -18,6 +18,7 @@ use crate::host::arming;
 use crate::host::held::{self, HeldFile};
 use crate::host::identity::KeyStanding;
 use crate::log::trust::View;
+use crate::observe::cluster_facts::{addresses, is_only_member};
 use crate::systems::system_file::{self, FileStart};
 
 impl Gate {
@@ -110,14 +111,15 @@ impl Gate {
         if !config.adapter.contains_key(system_file::NAME) {
             return Ok(None);
         }
-        let view = self.view();
+        let (view, cluster, member) = (self.view(), &config.cluster, &config.member);
+        let is_only_member = view.history().map(|log| is_only_member(log, cluster, member));
         FileStart::new(
             &config.adapter[system_file::NAME],
-            (&config.cluster, &config.member),
+            (cluster, member),
             (&config.file, &config.data_dir),
-            (&config.gate, self.charter_in(&view)),
+            (&config.gate, &addresses(self.charter_in(&view), cluster)),
         )
-        .map(|start| Some(start.knowing(view.history())))
+        .map(|start| Some(start.knowing(is_only_member)))
     }
 
     /// Lists the member's former hosts on which it may still run.

@@ -3,7 +3,10 @@
 //! Copy time grows with the data, so a copy has its own deadline. A caller that stops waiting also
 //! cancels it, because a late restore could replace the data of a running member (*single-effect*).
 
+pub(crate) mod space;
+
 use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,6 +79,15 @@ impl Drop for WaitGuard {
 impl Copies {
     pub(crate) fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
         Self { data_dir, forensic_dir, ..Self::default() }
+    }
+
+    /// Creates the data directory if it is missing.
+    pub(crate) fn create_directory(&self) -> Result<(), String> {
+        let data = &self.data_dir;
+        let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
+        made.map_err(|why| {
+            format!("cannot create {}: {why}; create it for the agent's user", data.display())
+        })
     }
 
     /// Adds further directories of the same data, by their absolute paths. Each step treats the main

@@ -4,6 +4,8 @@
 //! Every action, and the gate's stopper, reaches the member through one [`Manager`]. It knows no log, order
 //! or verdict. Its answers are in [`super::status`], and the proof of a stop is in [`super::stop_check`].
 
+pub(crate) mod readiness;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;

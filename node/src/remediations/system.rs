@@ -47,6 +47,9 @@ impl Adapter for SystemAdapter {
     fn describe(&self) -> Description {
         let mut all = Description::judging(self.system.name, &[], self.system.gaps);
         for (one, _) in &self.procedures {
+            if all.system.is_empty() {
+                all.system.clone_from(&one.system);
+            }
             all.kinds.extend(&one.kinds);
             all.judges.extend(&one.judges);
             all.gaps.extend_from_slice(&one.gaps);
@@ -83,6 +86,7 @@ impl Adapter for SystemAdapter {
             chain: system.chain.as_deref(),
             others: system.others.as_ref(),
             rehearsal: system.rehearsal.as_deref(),
+            alone: None,
             restarts: system.restarts.as_deref(),
         };
         self.all().fold(own, |roles, procedure| roles.or(procedure.roles()))

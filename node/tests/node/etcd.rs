@@ -17,7 +17,7 @@ use quorate_node::action::{
     Prepared,
 };
 use quorate_node::host::{GateConfig, ProcessConfig, Supervisor};
-use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
+use quorate_node::systems::etcd::EtcdConfig;
 use quorate_proto::foreign::etcd as pb;
 use quorate_proto::foreign::etcd::cluster_server::{Cluster, ClusterServer};
 use quorate_proto::foreign::etcd::kv_server::{Kv, KvServer};
@@ -189,7 +189,7 @@ pub(crate) async fn nowhere() -> SocketAddr {
     socket.local_addr().expect("an address")
 }
 
-fn adapter(address: SocketAddr) -> EtcdAdapter {
+fn adapter(address: SocketAddr) -> Arc<dyn Adapter> {
     let url = format!("http://{address}");
     let config = EtcdConfig {
         url: url.clone(),
@@ -197,7 +197,7 @@ fn adapter(address: SocketAddr) -> EtcdAdapter {
         forensic_dir: "/nonexistent/forensic".into(),
         peers: BTreeMap::from([("n2".to_owned(), url.clone()), ("n3".to_owned(), url)]),
     };
-    EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter")
+    config.adapter("n1", None, Permits::default()).expect("an adapter")
 }
 
 fn order(deadline: Duration) -> Order {
@@ -210,7 +210,7 @@ fn order(deadline: Duration) -> Order {
     }
 }
 
-async fn prepare(adapter: &EtcdAdapter, action: &Action) -> Result<Prepared, PrepareRefused> {
+async fn prepare(adapter: &Arc<dyn Adapter>, action: &Action) -> Result<Prepared, PrepareRefused> {
     let plan = plan_of(&"etcd".parse().expect("a name"), action);
     adapter.prepare(action, &plan, SOON).await
 }
@@ -246,9 +246,9 @@ async fn a_blocked_store_is_fatal_only_with_peers_and_an_idle_disk() {
             forensic_dir: "/nonexistent/forensic".into(),
             peers: BTreeMap::new(),
         };
-        EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter")
+        config.adapter("n1", None, Permits::default()).expect("an adapter")
     };
-    let cause = async |adapter: &EtcdAdapter| {
+    let cause = async |adapter: &Arc<dyn Adapter>| {
         let reading = adapter.roles().reader.expect("a reader").read_running(SOON / 2).await;
         let trouble = reading.expect("a reading").trouble.expect("a trouble");
         assert_eq!(trouble.is_fatal, trouble.cause.as_str() == "deadlocked");
@@ -290,7 +290,7 @@ async fn a_member_that_denies_its_status_without_a_quorum_is_read_from_its_store
             forensic_dir: "/nonexistent/forensic".into(),
             peers: BTreeMap::new(),
         };
-        let adapter = EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter");
+        let adapter = config.adapter("n1", None, Permits::default()).expect("an adapter");
         let reading = adapter.roles().reader.expect("a reader").read_running(SOON).await;
         assert_eq!(reading.ok().map(|it| (it.position, it.serving)), expected);
     }
@@ -329,7 +329,7 @@ async fn a_member_that_accepts_but_never_responds_gives_no_witness_within_the_de
 /// A survivor whose process is a shell, beside two members at these addresses.
 struct Survivor {
     base: tempfile::TempDir,
-    adapter: EtcdAdapter,
+    adapter: Arc<dyn Adapter>,
     supervisor: Supervisor,
     permits: Permits,
 }
@@ -364,7 +364,7 @@ impl Survivor {
                 .into(),
         };
         let permits = Permits::default();
-        let adapter = EtcdAdapter::new("n1", config, Some(supervisor.clone()), permits.clone());
+        let adapter = config.adapter("n1", Some(supervisor.clone()), permits.clone());
         let survivor = Self { adapter: adapter.expect("an adapter"), base, supervisor, permits };
         survivor.started(1).await;
         survivor
@@ -563,8 +563,7 @@ async fn a_volumes_copy_is_restored_without_moving_the_directory() {
 #[tokio::test]
 async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
     let restart = action_with(Kind::Restart, "member:n1", &[]);
-    let judge = |adapter: EtcdAdapter| {
-        let adapter: std::sync::Arc<dyn Adapter> = std::sync::Arc::new(adapter);
+    let judge = |adapter: Arc<dyn Adapter>| {
         quorate_node::adapters::RestartJudge::among([&adapter]).expect("a judge")
     };
     let own = || StandIn { believes: ClusterView::NoLeader, ..StandIn::default() };
@@ -631,7 +630,7 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
         peers: [("n2".to_owned(), format!("http://{}", serve(StandIn::default()).await))].into(),
     };
     let supervisor = Some(Supervisor::new(process, "c/n1"));
-    let adapter = EtcdAdapter::new("n1", config, supervisor, Permits::default());
+    let adapter = config.adapter("n1", supervisor, Permits::default());
     let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
     let rejoin = adapter
         .expect("an adapter")

@@ -7,10 +7,10 @@ use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Adapter as _, Permits};
+use quorate_node::action::{Action, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
-use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
+use quorate_node::systems::etcd::EtcdConfig;
 use tokio::sync::watch;
 
 use super::checks::TABLES;
@@ -85,7 +85,7 @@ pub(super) fn etcd_disks(_: Seed) -> Vec<String> {
         let url = "http://127.0.0.1:1".to_owned();
         let config = EtcdConfig { url, data_dir, forensic_dir, peers: [].into() };
         let disk = real_time().block_on(async {
-            let etcd = EtcdAdapter::new("n1", config, None, Permits::default()).expect("etcd");
+            let etcd = config.adapter("n1", None, Permits::default()).expect("etcd");
             etcd.roles().reader.expect("a reader").read_disk(SOON).await
         });
         let class = known.classify(&"kv".parse().expect("a name"), disk.as_ref().ok());

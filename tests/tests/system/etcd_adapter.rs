@@ -1,6 +1,7 @@
 //! The etcd adapter against real etcd, with the traps in which a naive one would say success.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
@@ -9,10 +10,10 @@ use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Adapter as _, Order, Permits, Prepared};
+use quorate_node::action::{Action, Adapter, Order, Permits, Prepared};
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::systems::etcd::{EtcdAdapter, EtcdConfig};
+use quorate_node::systems::etcd::EtcdConfig;
 use quorate_tests::etcd::{self, Seat, process_of};
 use quorate_tests::process::Process;
 use quorate_tests::scenario::WITHIN;
@@ -27,7 +28,7 @@ struct Stage {
     seats: Vec<Seat>,
     members: Vec<Process>,
     supervisor: Supervisor,
-    adapter: EtcdAdapter,
+    adapter: Arc<dyn Adapter>,
     /// Removed when it is dropped.
     root: tempfile::TempDir,
 }
@@ -58,7 +59,7 @@ impl Stage {
         let supervisor = Supervisor::new(process, &format!("adapter-{first}/n1"));
         let config = config_of(&seats[0], &seats[1..], root.path());
         let permits = Permits::default();
-        let adapter = EtcdAdapter::new("n1", config, Some(supervisor.clone()), permits);
+        let adapter = config.adapter("n1", Some(supervisor.clone()), permits);
         let mut members: Vec<Process> = seats[1..3]
             .iter()
             .map(|seat| process_of(seat, &seat.command(&voters, "new")))
@@ -407,7 +408,7 @@ async fn a_learner_is_alive_and_has_a_witness() {
     let stage = Stage::start().await;
     let (url, seat) = (stage.seats[0].client_url(), &stage.seats[3]);
     let config = config_of(seat, &stage.seats[..3], stage.root.path());
-    let adapter = EtcdAdapter::new("n4", config, None, Permits::default()).expect("an adapter");
+    let adapter = config.adapter("n4", None, Permits::default()).expect("an adapter");
     let seats: Vec<&Seat> = stage.seats.iter().collect();
     let mut learner = process_of(seat, &seat.command(&seats, "existing"));
     // Before it is added, the cluster turns it away.
@@ -436,7 +437,7 @@ async fn a_learner_is_alive_and_has_a_witness() {
 
     // No proposal can name a learner that the charter lacks.
     let config = config_of(&stage.seats[0], &stage.seats[1..3], stage.root.path());
-    let adapter = EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter");
+    let adapter = config.adapter("n1", None, Permits::default()).expect("an adapter");
     let add = action(Kind::AddMember, "member:n5", &["peer-url http://127.0.0.1:1"]);
     let plan = plan_of(&"etcd".parse().expect("a name"), &add);
     let prepared = adapter.prepare(&add, &plan, WITHIN).await.expect("a preflight");

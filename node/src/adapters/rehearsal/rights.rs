@@ -21,7 +21,7 @@ impl Adapters {
     pub(crate) async fn written_directories(&self) -> Result<Vec<PathBuf>, String> {
         let adapter = self.of(Kind::DeclareDead).ok();
         if let Some(steps) = adapter.as_ref().and_then(|it| it.roles().rehearsal) {
-            let Footprint { data, other, copies } = steps.footprint().await?;
+            let Footprint { data, other, copies, .. } = steps.footprint(true).await?;
             return Ok([data, other, vec![copies]].concat());
         }
         let Some(reader) = self.reader() else { return Ok(Vec::new()) };

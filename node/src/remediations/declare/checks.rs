@@ -5,75 +5,15 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use super::old_data::OldData;
-use super::survivor::{PROBE, Survivor, parse};
-use super::system::{Liveness, Occasion, Request};
+use super::survivor::{Survivor, parse};
+use crate::action::alone::{Attempt, Liveness, Occasion, Request};
 use crate::action::{
     Action, ConditionResult, Declared, Order, Precondition, Preflight, PrepareRefused, Prepared,
     Witness,
 };
 use crate::host::join::join_all;
-use crate::member::copies::Copies;
+use crate::member::copies::space::{Space, copy_time};
 use crate::member::service::{MANAGERS, Service};
-use crate::probe::{Presence, Probe};
-
-/// The assumed speed of a forensic copy, which is written once and read twice.
-const COPY_BYTES_PER_SECOND: u64 = 50 << 20;
-
-fn copy_time(bytes: u64) -> Duration {
-    Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
-}
-
-/// The bytes that a forensic copy needs and the bytes that are free for it, or the reason why none can be made.
-#[derive(Debug)]
-pub(crate) struct Space(Result<(u64, u64), String>);
-
-impl Space {
-    pub(crate) async fn of(copies: Result<Copies, String>) -> Self {
-        let space =
-            quorate_platform::blocking::run(move || copies?.space().map_err(|it| it.to_string()));
-        Self(space.await.unwrap_or_else(|why| Err(why.to_string())))
-    }
-
-    fn needed(&self) -> u64 {
-        self.0.as_ref().map_or(0, |(needed, _)| *needed)
-    }
-
-    /// Adds the precondition `copy-space`, and the time of the copy. A system's own figures stay.
-    pub(crate) fn add_to(self, preflight: &mut Preflight) {
-        let result = match self.0 {
-            Ok((needed, free)) => {
-                if preflight.needed_bytes.is_none() {
-                    (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
-                }
-                preflight.estimate = preflight.estimate.map(|time| time + copy_time(needed));
-                let fact = format!("the forensic copy needs {needed} bytes, and {free} are free");
-                if needed <= free {
-                    Ok(fact)
-                } else {
-                    Err(format!("{fact}; make room in forensic_dir"))
-                }
-            }
-            Err(why) => Err(format!(
-                "{why}; the agent's user must read the data and write forensic_dir, and a system \
-                 file can list an entry in not_copied"
-            )),
-        };
-        preflight.preconditions.push(Precondition::of("copy-space", result));
-    }
-}
-
-/// Checks that the agent could stop the member that `own` probes, and that the gate knows its data. Describes
-/// its state.
-pub(crate) async fn can_stop(service: &Service, own: &Probe) -> Result<String, String> {
-    service.remains.can_stop().await?;
-    let running = service.running().await?;
-    if running.is_none() && own.presence(PROBE).await == Presence::Somebody {
-        let setting = service.command_setting();
-        return Err(format!("the member answers, but no process of {setting} runs; stop it"));
-    }
-    service.check_directory().await?;
-    Ok(running.map_or("stopped".to_owned(), |run| run.to_string()))
-}
 
 impl Survivor<'_> {
     /// Takes the witness and checks every precondition.
@@ -86,17 +26,28 @@ impl Survivor<'_> {
         Box::pin(async move {
             let declared = &parse(action)?;
             let survives = declared.survivor == self.member;
-            let space = if survives { self.space(declared).await } else { None };
+            let space = if survives { self.space(action).await } else { None };
             let (ask, copy_bytes) = (self.ask, space.as_ref().map_or(0, Space::needed));
-            let request =
-                Request { action, declared, survives, occasion, deadline, ask, copy_bytes };
+            let request = Request {
+                action,
+                declared,
+                survives,
+                occasion,
+                deadline,
+                ask,
+                copy_bytes,
+                backup: None,
+            };
             // The fenced may answer until the decision makes their own agents stop them.
             let names: Vec<&String> = match occasion {
                 Occasion::Prepare | Occasion::Preflight => declared.dead.iter().collect(),
                 Occasion::Again(_) => declared.ended().collect(),
             };
-            let (others, examined) =
-                join(self.ask_all(names, true), self.system.examine(&request)).await;
+            let examining = match &self.old {
+                OldData::Copied(_) => self.system.examine(&request),
+                OldData::Replaced(directory) => Box::pin(self.examine_restore(directory, &request)),
+            };
+            let (others, examined) = join(self.ask_all(names, true), examining).await;
             let (witness, mut preflight) = examined?;
             preflight.preconditions = [self.silent(others), preflight.preconditions].concat();
             if let Some(space) = space {
@@ -116,7 +67,8 @@ impl Survivor<'_> {
         if !prepared.action.leaves(self.member) {
             return Err(format!("{} is not the survivor", self.member));
         }
-        let examined = self.examine(&prepared.action, Occasion::Again(prepared), order.deadline);
+        let occasion = Occasion::Again(&prepared.preconditions);
+        let examined = self.examine(&prepared.action, occasion, order.deadline);
         let (_, preflight) = examined.await.map_err(|refused| refused.to_string())?;
         Precondition::require(&preflight.preconditions)?;
         let needed = copy_time(preflight.needed_bytes.unwrap_or(0));
@@ -136,19 +88,22 @@ impl Survivor<'_> {
     /// Returns the size of the forensic copy, from which its deadline follows. A backup's size says nothing
     /// about the time of its download.
     pub(crate) async fn bytes_to_copy(&self) -> Option<u64> {
-        let OldData::Copied(_) = self.old else { return None };
-        self.system.copies().await.ok()??.bytes().await
+        if self.old.is_replaced() || self.lacks_directory() {
+            return None;
+        }
+        self.all_copies().await.ok()?.bytes().await
     }
 
     /// Measures the room for the forensic copy, if one would be taken.
-    async fn space(&self, declared: &Declared) -> Option<Space> {
+    async fn space(&self, action: &Action) -> Option<Space> {
         let is_copied = self.service.is_some()
-            && matches!(self.old, OldData::Copied(_))
-            && self.system.stays_running(declared.start).await.is_none();
+            && !self.old.is_replaced()
+            && !self.lacks_directory()
+            && self.stays_running(&Attempt::new(action.clone())).await.is_none();
         if !is_copied {
             return None;
         }
-        Some(Space::of(self.system.copies().await.transpose()?).await)
+        Some(Space::of(self.all_copies().await).await)
     }
 
     /// Makes the last check that no dead or fenced member answers.
@@ -182,9 +137,10 @@ impl Survivor<'_> {
                     let next = "stop it, or wait until the cluster has recovered by itself";
                     (ConditionResult::No, format!("it {state}; {next}"))
                 }
-                Liveness::Unknown => {
-                    (ConditionResult::Unknown, format!("it {state}; check {}", self.peers_setting))
-                }
+                Liveness::Unknown => (
+                    ConditionResult::Unknown,
+                    format!("it {state}; check {}", self.settings.peers_setting),
+                ),
             };
             Precondition { name: format!("silent:{name}"), held, fact }
         };

@@ -1,7 +1,7 @@
 //! `declare-dead`, and the first and the cold start: one survivor goes on alone, once.
 //!
 //! ```text
-//! checks ─► stage ─► stop ─► copy ─► silence ─► before ─► permission ─► start ─► after ─► verdict ─► rollback
+//! checks ─► stop ─► copy ─► stage ─► silence ─► before ─► permission ─► start ─► after ─► verdict ─► rollback
 //! ```
 //!
 //! * Nothing is stopped before every check has passed again, and the copy fits into its space and time.
@@ -12,14 +12,19 @@
 //!   starts under this decision.
 //! * The verdict rests on a new measurement, and never on the answer of a step.
 //!
-//! A system supplies the primitives in [`system`], and [`survivor`] joins them with the host. The procedure is in
-//! [`checks`], [`steps`], [`verdict`] and [`old_data`]. [`rehearsal`] runs it on a copy.
+//! A system supplies the primitives of [`StartAlone`](crate::action::alone::StartAlone). The [`Declaration`] joins
+//! them with the host, and with one request in [`survivor`]. The procedure is in [`checks`], [`steps`], [`verdict`]
+//! and [`old_data`]. [`restore`] has what differs for a start on a backup, and [`rehearsal`] runs it on a copy.
 
-pub(crate) mod checks;
+mod adapter;
+mod checks;
 pub(crate) mod lineage;
-pub(crate) mod old_data;
+mod old_data;
 pub(crate) mod rehearsal;
+mod restore;
 mod steps;
-pub(crate) mod survivor;
-pub(crate) mod system;
+mod survivor;
 mod verdict;
+
+pub(crate) use self::adapter::Declaration;
+pub(crate) use self::restore::Restores;

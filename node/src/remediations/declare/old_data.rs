@@ -11,6 +11,7 @@ use quorate_attest::id::ProposalId;
 
 use super::survivor::Survivor;
 use crate::action::{Execution, Measure, MeasuredEffect, Order, Prepared, Witness};
+use crate::host::pending::Pending;
 use crate::member::copies::Copies;
 use crate::member::service::MANAGERS;
 use crate::remediations::data::{Directory, Swap};
@@ -22,11 +23,11 @@ const NO_COPY: &str = "no copy of its data was taken, as when it goes on without
 pub(crate) enum OldData<'a> {
     /// In a forensic copy. The member goes on with its own data.
     Copied(&'a Copies),
-    /// In the work folder that the witness names. A backup, which the system stages there, takes its place.
+    /// In the work folder that the witness names. A backup, which is staged there, takes its place.
     Replaced(Directory),
 }
 
-fn swap_of(directory: &Directory, witness: &Witness) -> Result<Swap, String> {
+pub(super) fn swap_of(directory: &Directory, witness: &Witness) -> Result<Swap, String> {
     directory.swap_of(witness).ok_or_else(|| "this agent restored nothing".to_owned())
 }
 
@@ -126,16 +127,22 @@ impl Survivor<'_> {
         let restored = self.old.put_back(witness, proposal, within).await;
         restored
             .map_err(|why| format!("the data from before the start alone is not back: {why}"))?;
-        self.system.set_unfinished(None)
+        self.settings.note_in.as_deref().map_or(Ok(()), Pending::remove)
     }
 
-    /// Undoes a preparation that the system has noted as unfinished.
+    /// Durably notes the copy from before a change of the data, if the system's gate must know of that change.
+    pub(super) fn note_unfinished(&self, copy: ProposalId) -> Result<(), String> {
+        self.settings.note_in.as_deref().map_or(Ok(()), |state| Pending::Alone(copy).write(state))
+    }
+
+    /// Undoes a preparation that is noted as unfinished.
     pub(super) async fn take_back_unfinished(
         &self,
         witness: &Witness,
         within: Duration,
     ) -> Result<(), String> {
-        let Some(proposal) = self.system.unfinished() else { return Ok(()) };
+        let noted = self.settings.note_in.as_deref().map(Pending::read);
+        let Some(Ok(Some(Pending::Alone(proposal)))) = noted else { return Ok(()) };
         self.take_back(witness, &proposal, within).await
     }
 

@@ -9,10 +9,11 @@ use std::time::Duration;
 use quorate_attest::reading::Reading;
 use serde::{Deserialize, Serialize};
 
-use super::survivor::{POLL, until_up};
+use super::survivor::is_up;
 use super::verdict::compare;
-use crate::action::Prepared;
-use crate::action::alone::{Attempt, Flaw, StartAlone};
+use crate::action::Action;
+use crate::action::alone::{AloneSettings, Attempt, Depth, Flaw, StartAlone};
+use crate::member::service::readiness::{POLL, until_up};
 use crate::member::wait::Wait;
 
 /// The pause between two measurements.
@@ -29,10 +30,10 @@ pub struct Kept {
 /// Reads the copy, and prepares it for its start.
 pub(crate) async fn before(
     system: &dyn StartAlone,
-    prepared: Prepared,
+    action: Action,
     within: Duration,
 ) -> Result<Kept, String> {
-    let mut attempt = Attempt::new(prepared, system.read_copy().await?, None);
+    let mut attempt = Attempt { is_rehearsal: true, ..Attempt::new(action) };
     system.stage(&mut attempt, within).await?;
     system.before(&mut attempt).await?;
     Ok(Kept { position: attempt.kept.position, skips: attempt.skipped.is_some() })
@@ -41,36 +42,41 @@ pub(crate) async fn before(
 /// Runs the remaining steps, and waits until the member serves the data that was `kept`. Returns its position,
 /// without the positions that it has left out.
 pub(crate) async fn after(
-    system: &dyn StartAlone,
-    prepared: Prepared,
+    (system, settings): (&dyn StartAlone, &AloneSettings),
+    action: Action,
     (kept, counts_anew): (Kept, bool),
     within: Duration,
 ) -> Result<u64, String> {
-    let mut attempt = Attempt::new(prepared, Reading::at(kept.position), None);
+    let mut attempt =
+        Attempt { is_rehearsal: true, kept: Reading::at(kept.position), ..Attempt::new(action) };
     let (time, limit) =
-        system.start_timeout().map_or((within, "action.verify_ms"), |it| (it, "start_timeout"));
-    until_up(None, || system.is_up(), Wait::at_most(time, POLL), limit).await?;
+        settings.start_timeout.map_or((within, "action.verify_ms"), |it| (it, "start_timeout"));
+    let is_up = || is_up(system, settings.probe.as_ref(), &attempt);
+    until_up(None, is_up, Wait::at_most(time, POLL), limit).await?;
     system.after(&mut attempt, within).await?;
     let wait = Wait::at_most(within, AGAIN);
     let served = wait.retry(|| served(system, &attempt, counts_anew, within)).await;
     let position = served.and_then(|it| it).map_err(|flaw| flaw.to_string())?;
-    system.can_grow().await?;
     Ok(kept.position.filter(|_| kept.skips).unwrap_or(position))
 }
 
-/// Measures the member as the verdict does. The outer error may pass; the inner one is a loss.
+/// Measures the member as the verdict does. The outer error may pass; the inner one is final.
 async fn served(
     system: &dyn StartAlone,
     attempt: &Attempt,
     counts_anew: bool,
     within: Duration,
 ) -> Result<Result<u64, Flaw>, Flaw> {
-    let seen = system.observe(attempt, within).await;
+    let seen = system.observe(attempt, Depth::Status, within).await;
     seen.flaw.clone().map_or(Ok(()), Err)?;
     let missing = || Flaw::Unknown("the running member's reading has no position".to_owned());
     let position = seen.data.as_ref().and_then(|it| it.position).ok_or_else(missing)?;
     if let Err(lost) = compare(attempt.kept.position.unwrap_or(0), position, counts_anew) {
         return Ok(Err(lost));
     }
-    system.write(attempt, &seen).await.map(|()| Ok(position))
+    match system.observe(attempt, Depth::Write, within).await.flaw {
+        None => Ok(Ok(position)),
+        Some(flaw @ (Flaw::Unfit(_) | Flaw::Lost(_))) => Ok(Err(flaw)),
+        Some(flaw @ (Flaw::Silent(_) | Flaw::Unknown(_))) => Err(flaw),
+    }
 }

@@ -7,17 +7,20 @@ use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::old_data::OldData;
-use super::survivor::{POLL, Survivor, until_up};
+use super::survivor::{Survivor, is_up};
 use crate::action::alone::Attempt;
 use crate::action::{Declared, Execution, Interruption, Order, Prepared};
 use crate::host::patience;
 use crate::host::program::Program;
 use crate::member::copies::Copies;
 use crate::member::service::Service;
+use crate::member::service::readiness::{POLL, until_up};
 use crate::member::wait::Wait;
 
 const TOO_SLOW: &str = "the backup was not ready within the decision's window; propose it again \
                         with --param work-ms=MILLISECONDS";
+/// The least time to shut down before a restore, which leaves the old data as the stop has left it.
+const RESTORE_GRACE: Duration = Duration::from_secs(2);
 
 /// One execution whose checks have passed.
 struct Run<'a> {
@@ -76,15 +79,17 @@ impl Survivor<'_> {
         let attempt = self.attempt(prepared, Some(order.proposal));
         let (declared, mut attempt) =
             attempt.map_err(|why| format!("{why}; propose the declaration again"))?;
-        let copies = if let OldData::Copied(_) = self.old {
-            self.system.stage(&mut attempt, order.deadline).await?;
-            self.system.copies().await?
-        } else {
+        let copies = if let OldData::Replaced(directory) = &self.old {
             // A restore has the time of the copy that it does not take.
-            let left = (order.copy + order.deadline / 4).saturating_sub(begun.elapsed());
-            let staged = tokio::time::timeout(left, self.system.stage(&mut attempt, left)).await;
-            staged.map_err(|_| TOO_SLOW)??;
+            let end = begun + order.copy + order.deadline / 4;
+            let staging = Box::pin(self.stage_backup(directory, &mut attempt, end));
+            tokio::time::timeout_at(end, staging).await.map_err(|_| TOO_SLOW)??;
             None
+        } else {
+            if self.lacks_directory() {
+                self.copies.create_directory()?;
+            }
+            Some(self.all_copies().await?)
         };
         let (survivor, is_changed, is_up) = (self, false, false);
         Ok(Run { survivor, service, order, declared, attempt, copies, begun, is_changed, is_up })
@@ -94,11 +99,13 @@ impl Survivor<'_> {
 impl Run<'_> {
     async fn steps(&mut self) -> Execution {
         let Self { survivor, service, order, .. } = *self;
-        if let Some(config) = survivor.system.stays_running(self.attempt.start).await {
-            return self.without_restart(&config).await;
+        if let Some(config) = survivor.stays_running(&self.attempt).await {
+            return self.without_restart(config).await;
         }
-        if let Err(why) = service.stop_within(survivor.grace).await {
-            survivor.old.discard(&self.attempt.prepared.witness);
+        let least = if survivor.old.is_replaced() { RESTORE_GRACE } else { Duration::ZERO };
+        let grace = survivor.settings.grace.map_or(Duration::MAX, |it| it.max(least));
+        if let Err(why) = service.stop_within(grace).await {
+            survivor.old.discard(&self.attempt.witness);
             return Execution::unknown(why);
         }
         let kept = match self.copy_and_prepare().await {
@@ -130,11 +137,12 @@ impl Run<'_> {
     /// Runs the steps on the stopped member. Returns where its old data is kept.
     async fn copy_and_prepare(&mut self) -> Result<String, String> {
         let Self { survivor, order, .. } = *self;
-        let (system, witness) = (survivor.system, &self.attempt.prepared.witness);
-        let kept = survivor.old.keep(self.copies.as_ref(), witness, order).await?;
+        let (system, is_replaced) = (survivor.system, survivor.old.is_replaced());
+        let kept = survivor.old.keep(self.copies.as_ref(), &self.attempt.witness, order).await?;
         // Without a reading, the verdict compares the positions after the start.
-        if let Some((held, voted)) =
-            system.read_again(witness).await.zip(self.attempt.kept.position)
+        if !is_replaced
+            && let Some(held) = system.stage(&mut self.attempt, order.deadline).await?
+            && let Some(voted) = self.attempt.kept.position
             && held < voted
         {
             return Err(format!(
@@ -142,26 +150,27 @@ impl Run<'_> {
             ));
         }
         survivor.require_silence(&self.declared).await?;
-        if survivor.old.is_replaced() || system.changes_data(self.attempt.start) {
-            system.set_unfinished(Some(order.proposal))?;
+        if is_replaced || survivor.settings.changes_data.contains(&self.attempt.start) {
+            survivor.note_unfinished(order.proposal)?;
             self.is_changed = true;
         }
-        survivor.old.replace(witness)?;
+        survivor.old.replace(&self.attempt.witness)?;
         system.before(&mut self.attempt).await?;
         Ok(kept)
     }
 
     /// Starts the member, whose permission lasts for `time`, and waits until it is up.
     async fn start(&self, time: Duration) -> Result<(), String> {
-        let (system, now) = (self.survivor.system, Instant::now());
-        let (time, limit) = match system.start_timeout() {
+        let (Survivor { system, settings, .. }, now) = (self.survivor, Instant::now());
+        let (time, limit) = match settings.start_timeout {
             // Load extends the wait, but not beyond the permission.
             Some(own) => (patience::for_process(own, None).min(time).max(own), "start_timeout"),
             None => (time, "action.execute_ms"),
         };
-        let wait = Wait::until(now + time, self.survivor.pause.map_or(POLL, |it| it.min(POLL)));
+        let wait = Wait::until(now + time, settings.pause.map_or(POLL, |it| it.min(POLL)));
         self.service.start().await?;
-        until_up(Some(self.service), || system.is_up(), wait, limit).await
+        let is_up = || is_up(*system, settings.probe.as_ref(), &self.attempt);
+        until_up(Some(self.service), is_up, wait, limit).await
     }
 
     /// Lets the running member go on alone. The gate judges that like a start, and uses the permission up.
@@ -201,7 +210,12 @@ impl Run<'_> {
     async fn note_fork(&self) {
         let (survivor, kept) = (self.survivor, &self.attempt.kept);
         if kept.history.is_some() && kept.position.is_some() {
-            let now = survivor.system.history().await.or_else(|| kept.history.clone());
+            // A system with histories of its own is followed by the verdict.
+            let now = match survivor.settings.histories {
+                Some(_) => None,
+                None => survivor.status(&self.attempt).await.history,
+            };
+            let now = now.or_else(|| kept.history.clone());
             survivor.note_fork(&self.attempt, now, self.order.token.number.get(), false);
         }
     }
@@ -245,7 +259,7 @@ impl Run<'_> {
     }
 
     async fn take_back(&self) -> Result<(), String> {
-        let (witness, order) = (&self.attempt.prepared.witness, self.order);
+        let (witness, order) = (&self.attempt.witness, self.order);
         if !self.is_changed {
             self.survivor.old.discard(witness);
             return Ok(());

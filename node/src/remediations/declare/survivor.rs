@@ -1,55 +1,54 @@
 //! The member beside this agent, as the survivor of a declaration.
 
+use std::path::Path;
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, ProposalId, Word};
+use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::reading::declared::skip;
 use quorate_attest::remediation::Kind;
-use tokio::time::Instant;
+use quorate_attest::start::StartKind;
 
-use super::lineage::{Lineage, forked};
+use super::lineage::forked;
 use super::old_data::OldData;
-use super::system::Declarable;
-use crate::action::alone::Attempt;
+use super::restore::Restores;
+use crate::action::alone::{AloneSettings, Attempt, Depth, Flaw, Seen, StartAlone};
 use crate::action::{Action, Declared, PermitOffers, PrepareRefused, Prepared};
+use crate::member::copies::Copies;
 use crate::member::service::Service;
-use crate::member::wait::Wait;
+use crate::member::service::readiness::is_healthy;
+use crate::observe::lineage::Lineage;
 use crate::probe::Probe;
 
-/// The timeout of one probe.
-pub(crate) const PROBE: Duration = Duration::from_secs(2);
-/// The longest pause between two looks at a member that starts.
-pub(super) const POLL: Duration = Duration::from_millis(200);
-const NO_PROBE: &str = "its probe does not pass";
+/// The time limit of a status, where the caller has none.
+const STATUS: Duration = Duration::from_secs(10);
 
-/// A system's primitives, with all that the procedure needs of the host.
+/// A [`Declaration`](super::Declaration) for one request.
 #[derive(Debug)]
-pub(crate) struct Survivor<'a> {
-    pub(crate) system: &'a dyn Declarable,
-    pub(crate) member: &'a str,
-    /// Without one, the agent can only vote.
-    pub(crate) service: Option<&'a Service>,
-    pub(crate) permits: &'a PermitOffers,
-    pub(crate) lineage: &'a Lineage,
-    pub(crate) old: OldData<'a>,
+pub(super) struct Survivor<'a> {
+    pub(super) system: &'a dyn StartAlone,
+    pub(super) settings: &'a AloneSettings,
+    pub(super) member: &'a str,
+    pub(super) service: Option<&'a Service>,
+    pub(super) copies: &'a Copies,
+    pub(super) permits: &'a PermitOffers,
+    pub(super) lineage: &'a Lineage,
+    pub(super) restores: &'a Restores,
+    pub(super) old: OldData<'a>,
     /// The time limit of one call to a member.
-    pub(crate) ask: Duration,
-    /// The time that the member gets to shut down, unless its manager allows less.
-    pub(crate) grace: Duration,
-    /// The pause between two measurements for the verdict; `None` if the system waits by itself.
-    pub(crate) pause: Option<Duration>,
-    pub(crate) histories: Option<Histories<'a>>,
-    /// The setting that tells the agent how to reach the other members.
-    pub(crate) peers_setting: &'static str,
+    pub(super) ask: Duration,
 }
 
-/// Says that a system's witness and measurements have the id of the data's history.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Histories<'a> {
-    /// Its name stands for the id of a disk that gives none.
-    pub(crate) cluster: &'a ClusterId,
-    /// Whether every start alone gives the data a new id.
-    pub(crate) are_renewed: bool,
+/// Checks once that the started member is ready for [`StartAlone::after`].
+pub(super) async fn is_up(
+    system: &dyn StartAlone,
+    probe: Option<&Probe>,
+    attempt: &Attempt,
+) -> Result<(), String> {
+    if let Some(own) = probe {
+        return is_healthy(own).await;
+    }
+    let seen = system.observe(attempt, Depth::Status, STATUS).await;
+    seen.flaw.map_or(Ok(()), |flaw| Err(flaw.to_string()))
 }
 
 pub(super) fn parse(action: &Action) -> Result<Declared, PrepareRefused> {
@@ -67,8 +66,36 @@ impl Survivor<'_> {
         tag: Option<ProposalId>,
     ) -> Result<(Declared, Attempt), String> {
         let declared = parse(&prepared.action).map_err(|refused| refused.to_string())?;
-        let kept = self.system.kept(&prepared.witness)?;
-        Ok((declared, Attempt::new(prepared.clone(), kept, tag)))
+        let (keys, Prepared { action, plan, witness, preconditions }) =
+            (&self.settings.witness, prepared.clone());
+        if let Some(key) = keys.required.iter().find(|key| witness.get(key).value().is_none()) {
+            return Err(format!("the witness lacks the measurement `{key}`"));
+        }
+        let (kept, name) = (keys.data_in(&witness), plan.digest.to_string());
+        Ok((declared, Attempt { witness, preconditions, name, kept, tag, ..Attempt::new(action) }))
+    }
+
+    pub(super) async fn status(&self, attempt: &Attempt) -> Seen {
+        self.system.observe(attempt, Depth::Status, STATUS).await
+    }
+
+    /// Returns the agent's configuration file, for the gate, if the member can go on alone without a restart now.
+    pub(super) async fn stays_running(&self, attempt: &Attempt) -> Option<&Path> {
+        let config = self.settings.without_restart.as_deref()?;
+        let answers = attempt.start != Some(StartKind::First)
+            && !matches!(self.status(attempt).await.flaw, Some(Flaw::Silent(_)))
+            && is_up(self.system, self.settings.probe.as_ref(), attempt).await.is_ok();
+        answers.then_some(config)
+    }
+
+    /// Returns whether the data directory has yet to be created.
+    pub(super) fn lacks_directory(&self) -> bool {
+        self.settings.creates_directory && matches!(self.copies.data_dir.try_exists(), Ok(false))
+    }
+
+    /// Returns all that a forensic copy covers now.
+    pub(super) async fn all_copies(&self) -> Result<Copies, String> {
+        Ok(self.copies.clone().with_others(self.system.footprint(false).await?.copied))
     }
 
     /// Records that `decision` has left the history of the kept data for the one called `now`.
@@ -89,37 +116,4 @@ impl Survivor<'_> {
         }
         self.lineage.adopt(data);
     }
-}
-
-/// Checks once that the member itself reports that it works.
-pub(crate) async fn is_healthy(own: &Probe) -> Result<(), String> {
-    own.confirms_health(PROBE).await.ok_or_else(|| NO_PROBE.to_owned())
-}
-
-/// Waits until the started member `is_up`. `limit` names the setting that the deadline comes from.
-pub(super) async fn until_up<F: Future<Output = Result<(), String>>>(
-    service: Option<&Service>,
-    is_up: impl Fn() -> F,
-    wait: Wait,
-    limit: &str,
-) -> Result<(), String> {
-    while let Err(seen) = is_up().await {
-        if let Some(service) = service
-            && !service.is_starting_or_running().await
-        {
-            return Err("the process ended during its start; see its log".to_owned());
-        }
-        wait.again_or(format!("it did not come up within {limit}: {seen}")).await?;
-    }
-    Ok(())
-}
-
-/// Waits until the started member passes its probe.
-pub(crate) async fn until_healthy(
-    service: &Service,
-    own: &Probe,
-    end: Instant,
-    limit: &str,
-) -> Result<(), String> {
-    until_up(Some(service), || is_healthy(own), Wait::until(end, POLL), limit).await
 }

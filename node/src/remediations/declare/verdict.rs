@@ -13,10 +13,10 @@ use quorate_attest::reading::Reading;
 use quorate_platform::resolve::timeout;
 use tokio::time::Instant;
 
-use super::survivor::{Histories, PROBE, Survivor};
-use super::system::Liveness;
-use crate::action::alone::{Attempt, Flaw, Seen};
+use super::survivor::Survivor;
+use crate::action::alone::{Attempt, Depth, Flaw, Histories, Liveness, Seen};
 use crate::action::{Declared, Measure, MeasuredEffect, Prepared, Witness};
+use crate::member::service::readiness::PROBE;
 use crate::member::text::list;
 use crate::member::wait::Wait;
 
@@ -98,15 +98,12 @@ impl Survivor<'_> {
                 ((Effect::Ineffective, "the backup is not in place".to_owned()), Witness::default())
             } else if self.permits.is_forgone() {
                 // It may serve with its old cluster, which is neither a success nor a second cluster.
-                let seen = self.system.observe(&attempt, deadline).await;
+                let seen = self.system.observe(&attempt, Depth::Status, deadline).await;
                 let lost = seen.flaw.filter(|flaw| matches!(flaw, Flaw::Lost(_)));
                 (verdict_on(lost.unwrap_or(Flaw::Unfit(NOT_ALONE.to_owned()))), seen.measures)
             } else {
                 self.await_verdict(&declared, &attempt, deadline).await
             };
-            if effect == Effect::Effective {
-                self.system.note_success().await;
-            }
             MeasuredEffect { effect, after, difference }
         })
     }
@@ -124,7 +121,10 @@ impl Survivor<'_> {
         // The comparison may scan all the data, so it is not repeated once it has passed.
         let mut held = None;
         loop {
-            let seen = self.system.observe(attempt, end.duration_since(Instant::now())).await;
+            let depth = if held.is_none() { Depth::Contents } else { Depth::Status };
+            let seen =
+                self.system.observe(attempt, depth, end.duration_since(Instant::now())).await;
+            held = held.or_else(|| seen.compared.clone());
             if let Some(now) = seen.data.as_ref().filter(|now| now.position.is_some()) {
                 self.follow_history(attempt, now);
                 if self.is_other_data(attempt, now) {
@@ -136,10 +136,12 @@ impl Survivor<'_> {
                 let why = "the survivor does not run; see its log".to_owned();
                 return ((Effect::Ineffective, why), seen.measures);
             }
-            let judged = self.judge(declared, attempt, &seen, &mut held, end).await;
+            let judged = self.judge(declared, attempt, &seen, held.clone(), end).await;
             let verdict = judged.unwrap_or_else(verdict_on);
-            let wait =
-                self.pause.filter(|_| !matches!(verdict.0, Effect::Effective | Effect::Harmful));
+            let wait = self
+                .settings
+                .pause
+                .filter(|_| !matches!(verdict.0, Effect::Effective | Effect::Harmful));
             match wait {
                 Some(pause) if Wait::until(last, pause).again().await => {}
                 Some(_) | None => {
@@ -162,20 +164,18 @@ impl Survivor<'_> {
         declared: &Declared,
         attempt: &Attempt,
         seen: &Seen,
-        held: &mut Option<String>,
+        held: Option<String>,
         end: Instant,
     ) -> Result<Verdict, Flaw> {
         seen.flaw.clone().map_or(Ok(()), Err)?;
         let position = seen.data.as_ref().map(|now| self.compare_position(&attempt.kept, now));
         let position = position.transpose()?;
-        if held.is_none() {
-            *held = self.system.holds(attempt, end.duration_since(Instant::now())).await?;
-        }
         if let Some(verdict) = self.beside(declared, attempt, seen).await {
             return Ok(verdict);
         }
-        self.system.write(attempt, seen).await?;
-        let facts = [seen.fact.clone(), position, held.clone()].into_iter().flatten();
+        let left = end.duration_since(Instant::now());
+        self.system.observe(attempt, Depth::Write, left).await.flaw.map_or(Ok(()), Err)?;
+        let facts = [seen.fact.clone(), position, held].into_iter().flatten();
         Ok((Effect::Effective, Vec::from_iter(facts).join("; ")))
     }
 
@@ -186,7 +186,7 @@ impl Survivor<'_> {
             ));
         };
         compare(was, position, self.has_counted_anew(kept, now)).map_err(|flaw| {
-            if self.histories.is_none() || position == 0 {
+            if self.settings.histories.is_none() || position == 0 {
                 return flaw;
             }
             Flaw::Lost(format!(
@@ -204,7 +204,7 @@ impl Survivor<'_> {
         if others.iter().any(|(_, it)| *it == Liveness::Alone) && lists_only_itself(seen) {
             let mut participants = self.participants().await.unwrap_or_default();
             // One of them may have joined it since that measurement.
-            if !lists_only_itself(&self.system.observe(attempt, PROBE).await) {
+            if !lists_only_itself(&self.status(attempt).await) {
                 participants.clear();
             }
             for (name, liveness) in &mut others {
@@ -225,10 +225,10 @@ impl Survivor<'_> {
     }
 
     fn has_counted_anew(&self, kept: &Reading, now: &Reading) -> bool {
-        self.histories.is_some_and(|Histories { cluster, are_renewed }| {
+        self.settings.histories.as_ref().is_some_and(|Histories { cluster, are_renewed }| {
             // A disk that gives no history has the cluster's name, which the running member replaces.
             let is_unnamed = kept.history.as_ref().is_none_or(|it| it.as_str() == cluster.as_str());
-            counts_anew(kept, now, are_renewed || is_unnamed)
+            counts_anew(kept, now, *are_renewed || is_unnamed)
         })
     }
 
@@ -236,7 +236,8 @@ impl Survivor<'_> {
     /// it also works after a crash.
     fn follow_history(&self, attempt: &Attempt, now: &Reading) {
         let view = self.lineage.agent.view();
-        let known = self.histories.and_then(|it| view.history()?.cluster(it.cluster));
+        let known =
+            self.settings.histories.as_ref().and_then(|it| view.history()?.cluster(&it.cluster));
         if let Some(survivor) = known.and_then(|it| it.standing.survivor.as_ref()) {
             let counts_anew = self.has_counted_anew(&attempt.kept, now);
             self.note_fork(attempt, now.history.clone(), survivor.token.number.get(), counts_anew);
@@ -248,8 +249,8 @@ impl Survivor<'_> {
     fn is_other_data(&self, attempt: &Attempt, now: &Reading) -> bool {
         now.position > Some(0)
             && self.has_counted_anew(&attempt.kept, now)
-            && self.histories.is_some_and(|it| !it.are_renewed)
-            && !AcceptedLoss::among(&attempt.prepared.action.params).covers(Loss::UNKNOWN)
+            && self.settings.histories.as_ref().is_some_and(|it| !it.are_renewed)
+            && !AcceptedLoss::among(&attempt.action.params).covers(Loss::UNKNOWN)
     }
 
     /// Stops a survivor with other data: no other one can be chosen while it serves (*last-copy*).

@@ -4,32 +4,24 @@ use std::collections::BTreeMap;
 
 use quorate_attest::preflight::{AcceptedLoss, Loss};
 
+use crate::action::alone::{RESTORE, restores};
 use crate::action::{Action, PrepareRefused};
 
 /// The method that starts the survivor on its own data.
 const METHOD: &str = "force-new-cluster";
-/// The method that starts it on a backup.
-const RESTORE: &str = "restore";
 /// The parameter for the least distance by which the revision is raised.
 pub(super) const BUMP: &str = "bump-revision";
 pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
 pub(super) fn check_declaration(action: &Action) -> Result<(), PrepareRefused> {
     let method = action.required("method")?;
-    if restores(action) {
-        crate::remediations::data::required_backup(action)?;
-    } else if method != METHOD {
+    if ![METHOD, RESTORE].contains(&method) {
         let why = format!("{method} is not an etcd method; use {METHOD} or {RESTORE}");
         return Err(action.refuse_param("method", why));
-    } else if action.param("backup").is_some() {
+    } else if method == METHOD && action.param("backup").is_some() {
         return Err(action.refuse_param("backup", "it needs the method restore"));
     }
     heights(action).and(least_raise(action)).map(drop)
-}
-
-/// Returns whether the survivor of a declaration starts on a backup.
-pub(super) fn restores(action: &Action) -> bool {
-    action.param("method") == Some(RESTORE)
 }
 
 /// Reads `param height <member> <revision>`: the newest revision that each member's agent has witnessed.

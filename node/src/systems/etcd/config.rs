@@ -7,12 +7,18 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::EtcdAdapter;
+use super::declare::alone_settings;
 use super::etcdctl::Etcdctl;
-use crate::action::Adapter;
+use crate::action::system::System;
+use crate::action::{Adapter, PermitOffers, Permits};
+use crate::host::Supervisor;
 use crate::member::service::Service;
 use crate::member::site::Site;
-use crate::remediations::declare::lineage::Lineage;
+use crate::member::stop_check::Remains;
+use crate::observe::lineage::Lineage;
+use crate::remediations::declare::{Declaration, Restores};
 use crate::remediations::table::{AdapterConfigError, Table};
+use crate::transport::Access;
 
 /// One etcd member and the addresses of its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -64,19 +70,64 @@ pub(crate) fn build(
     let (data_dir, forensic_dir) = (site.path(&data_dir), site.path(&forensic_dir));
     let service = Service::of(site, &table);
     let config = EtcdConfig { url, data_dir, forensic_dir, peers };
-    let permits = site.permit_offers();
-    let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service, permits)
+    let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service)
         .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
     let restore_program = restore_program.map(|program| site.path(&program));
-    let repository = crate::remediations::data::repository_beside(site, &table)?;
-    let lineage = Lineage::new(table.guarded().agent);
-    Ok(Arc::new(EtcdAdapter {
+    let restores = Restores::beside(site, &table)?;
+    let etcd = EtcdAdapter {
         restore_program,
         agent_dir: Some(site.data_dir.to_owned()),
-        repository,
-        lineage,
+        lineage: Lineage::new(table.guarded().agent),
         etcdctl,
         checks_command: true,
         ..adapter
-    }))
+    };
+    Ok(assemble(etcd, site.permit_offers(), restores))
+}
+
+impl EtcdConfig {
+    /// Creates the adapter for `member`. Without a `supervisor` it refuses `declare-dead`.
+    ///
+    /// # Errors
+    /// [`EtcdConfigInvalid`] for an invalid address, or copies inside the data directory.
+    pub fn adapter(
+        self,
+        member: &str,
+        supervisor: Option<Supervisor>,
+        permits: Permits,
+    ) -> Result<Arc<dyn Adapter>, EtcdConfigInvalid> {
+        let service = supervisor.and_then(|it| Service::leaving(Remains::of_process(&it)));
+        let etcd = EtcdAdapter::with(member, self, &Access::default(), service)?;
+        Ok(assemble(etcd, PermitOffers::new(permits), Restores::default()))
+    }
+}
+
+fn assemble(etcd: EtcdAdapter, permits: PermitOffers, restores: Restores) -> Arc<dyn Adapter> {
+    let etcd = Arc::new(etcd);
+    let declaration = Declaration {
+        system: etcd.clone(),
+        settings: alone_settings(),
+        member: etcd.member.clone(),
+        service: etcd.service.clone(),
+        copies: etcd.copies.clone(),
+        disk: None,
+        permits,
+        lineage: etcd.lineage.clone(),
+        restores,
+        program: None,
+    };
+    System {
+        name: "etcd",
+        gaps: &[
+            "after a compaction, keys are compared by count and by samples, not by hash",
+            "only the newest file of the write-ahead log is checked before the survivor is stopped",
+        ],
+        reader: Some(etcd.clone()),
+        cluster: Some(etcd.clone()),
+        restarts: Some(etcd.clone()),
+        rehearsal: Some(etcd.clone()),
+        procedures: vec![declaration.adapter(), etcd.own_actions().adapter()],
+        ..System::default()
+    }
+    .adapter()
 }

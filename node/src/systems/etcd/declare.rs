@@ -1,4 +1,4 @@
-//! etcd's primitives for a [declaration](crate::remediations::declare).
+//! etcd's primitives for a declaration.
 //!
 //! Before the start, the agent completes the log and asks the gate to raise the revision. After it, the agent
 //! corrects the member's peer URL and frees space, if needed. With `method restore`, [`restore`](super::restore)
@@ -7,77 +7,114 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::Word;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::StartKind;
 use tokio::time::Instant;
 use tonic::Code;
 
 use super::EtcdAdapter;
-use super::act::{least_raise, restores};
+use super::act::{check_declaration, least_raise};
 use super::client::CallFailed;
 use super::intact::is_compacted;
 use super::measure::KeyspaceSummary;
 use super::raise::Raise;
 use super::reading::history;
-use crate::action::alone::{Attempt, Flaw, Footprint, Seen, StartAlone};
-use crate::action::{
-    Action, Measure, MemberReader, PREFLIGHT_MAX, Preflight, PrepareRefused, Witness,
+use super::restore::LOG_BYTES;
+use crate::action::alone::{
+    AloneSettings, Attempt, Depth, Flaw, Footprint, Liveness, Occasion, Request, Seen, StartAlone,
+    WitnessKeys, restores,
 };
-use crate::member::copies::Copies;
-use crate::remediations::data::Directory;
-use crate::remediations::declare::old_data::OldData;
-use crate::remediations::declare::survivor::Survivor;
-use crate::remediations::declare::system::{Declarable, Liveness, Occasion, Request};
+use crate::action::{Measure, MemberReader, PREFLIGHT_MAX, Preflight, PrepareRefused, Witness};
 
 const POLL: Duration = Duration::from_millis(50);
-/// The timeout of one call during an execution.
-pub(super) const ASK: Duration = Duration::from_secs(1);
 /// The timeout of a call that may include a login.
 const WRITE: Duration = Duration::from_secs(3);
 /// The time that the survivor gets to shut down. Without a quorum it has nothing to finish, and would
 /// wait for its clients' requests to time out. A busy survivor therefore uses all of this time.
 /// Service managers take whole seconds.
 const STOP_GRACE: Duration = Duration::from_secs(1);
-/// The same before a restore, which leaves the old data as the stop has left it.
-const RESTORE_GRACE: Duration = Duration::from_secs(2);
 
 fn revision_in(data: &Reading) -> i64 {
     data.position.unwrap_or(0).cast_signed()
 }
 
+pub(super) fn alone_settings() -> AloneSettings {
+    let required = &["revision", "keys"];
+    AloneSettings {
+        grace: Some(STOP_GRACE),
+        pause: Some(POLL),
+        witness: WitnessKeys { position: Some("revision"), required, ..WitnessKeys::default() },
+        // Two survivors share the cluster id.
+        histories: None,
+        peers_setting: "[adapter.etcd] peers and tls",
+        changes_data: vec![None, Some(StartKind::First), Some(StartKind::Cold)],
+        restored_log_bytes: Some(LOG_BYTES),
+        ..AloneSettings::default()
+    }
+}
+
 impl EtcdAdapter {
-    /// Returns the member as the survivor of `action`. `ask` is the timeout of one call.
-    pub(super) fn survivor(&self, action: &Action, ask: Duration) -> Survivor<'_> {
-        let (old, grace) = if restores(action) {
-            (OldData::Replaced(Directory::new(&self.copies.data_dir)), RESTORE_GRACE)
-        } else {
-            (OldData::Copied(&self.copies), STOP_GRACE)
+    /// Reads the copy in a sandbox, and fails if it has no data.
+    async fn read_copy(&self) -> Result<Reading, String> {
+        let disk = MemberReader::read_disk(self, PREFLIGHT_MAX).await?;
+        if disk.position.unwrap_or(0) == 0 {
+            let empty = || format!("{} holds no data", self.copies.data_dir.display());
+            return Err(disk.problem.unwrap_or_else(empty));
+        }
+        Ok(disk)
+    }
+
+    async fn seen(&self, attempt: &Attempt) -> Seen {
+        let now = match self.membership(WRITE).await {
+            Ok(now) => now,
+            Err(why) => {
+                let measures = Witness::default().with("member", Measure::Unreachable);
+                return Seen { measures, ..Seen::silent(why) };
+            }
         };
-        Survivor {
-            system: self,
-            member: &self.member,
-            service: self.service.as_ref(),
-            permits: &self.permits,
-            lineage: &self.lineage,
-            old,
-            ask,
-            grace,
-            pause: Some(POLL),
-            // Two survivors share the cluster id.
-            histories: None,
-            peers_setting: "[adapter.etcd] peers and tls",
+        let (was, revision) = (revision_in(&attempt.kept), now.revision);
+        let flaw = if now.is_alone() && now.leads() {
+            None
+        } else if revision < was {
+            // etcd answers only once it has loaded its store, so this needs no quorum.
+            Some(Flaw::Lost(format!("revision {was} before, {revision} now")))
+        } else {
+            Some(Flaw::Unfit(now.quorum()))
+        };
+        let data = Some(Reading::at(u64::try_from(revision).ok()));
+        let fact = Some("the only voter".to_owned());
+        Seen { measures: now.witness(), data, flaw, fact, ..Seen::default() }
+    }
+
+    /// Compares the member's keys with the witness, and describes the comparison.
+    async fn holds(&self, attempt: &Attempt, within: Duration) -> Result<Option<String>, Flaw> {
+        // Only a rehearsal has no witness.
+        let Some(was) = KeyspaceSummary::of_witness(&attempt.witness) else {
+            return Ok(None);
+        };
+        self.compare_keys(was, within).await.map(Some)
+    }
+
+    async fn write(&self, attempt: &Attempt, now: &Reading) -> Result<(), Flaw> {
+        match self.test_write(attempt).await {
+            Ok(true) => self.check_raise(attempt, now).await,
+            Ok(false) => Err(Flaw::Unfit("what was written is not what is read".to_owned())),
+            Err(failed) if failed.has(Code::ResourceExhausted) => {
+                let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
+                Err(Flaw::Unfit(format!("it leads, but refuses writes: {failed}; {next}")))
+            }
+            Err(failed) => Err(Flaw::Unknown(format!("the test write failed: {failed}"))),
         }
     }
 
     async fn test_write(&self, attempt: &Attempt) -> Result<bool, CallFailed> {
-        let digest = attempt.prepared.plan.digest.to_string();
-        self.own.write_and_read(&format!("quorate/verify/{digest}"), &digest, WRITE).await
+        let name = &attempt.name;
+        self.own.write_and_read(&format!("quorate/verify/{name}"), name, WRITE).await
     }
 
     /// Checks that a client which resumes at the old revision gets an error, if the declaration needs that.
     async fn check_raise(&self, attempt: &Attempt, now: &Reading) -> Result<(), Flaw> {
-        let Ok(Some(least)) = least_raise(&attempt.prepared.action) else { return Ok(()) };
+        let Ok(Some(least)) = least_raise(&attempt.action) else { return Ok(()) };
         let was = revision_in(&attempt.kept);
         match self.own.get(&[b"quorate/verify/"], was, WRITE).await {
             Err(failed) if !is_compacted(&failed) => {
@@ -96,23 +133,54 @@ impl EtcdAdapter {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl StartAlone for EtcdAdapter {
-    async fn stage(&self, attempt: &mut Attempt, within: Duration) -> Result<(), String> {
+    async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
+        check_declaration(request.action)?;
+        if restores(request.action) {
+            return Box::pin(self.examine_restore(request)).await;
+        }
+        let (witness, mut preflight) = Box::pin(self.examine_own_data(request)).await?;
+        if request.survives && matches!(request.occasion, Occasion::Preflight) {
+            Box::pin(self.add_kept(&mut preflight, request.deadline)).await;
+            Box::pin(self.rehearse_scan(&mut preflight, request.ask)).await;
+        }
+        Ok((witness, preflight))
+    }
+
+    async fn liveness(&self, member: &str, limit: Duration) -> Liveness {
+        self.liveness_of(member, limit).await
+    }
+
+    async fn footprint(&self, _is_whole: bool) -> Result<Footprint, String> {
+        Ok(Footprint {
+            data: vec![self.copies.data_dir.clone(), self.wal_dir().await],
+            copied: Vec::from_iter(self.copied_log().await.map(Into::into)),
+            // A new host has no log yet.
+            other: Vec::from_iter(self.separate_wal_dir().await),
+            copies: self.copies.forensic_dir.clone(),
+        })
+    }
+
+    async fn stage(&self, attempt: &mut Attempt, within: Duration) -> Result<Option<u64>, String> {
+        if attempt.is_rehearsal {
+            attempt.kept = Box::pin(self.read_copy()).await?;
+        }
         let (end, revision) = (Instant::now() + within, revision_in(&attempt.kept));
-        let raise =
-            match least_raise(&attempt.prepared.action).map_err(|refused| refused.to_string())? {
-                Some(least) => Some(self.choose_raise(revision, least).await),
-                None => None,
-            };
-        attempt.skipped = raise.map(Raise::skipped);
-        attempt.kept = match raise.filter(|_| restores(&attempt.prepared.action)) {
-            Some(raise) => Box::pin(self.stage_backup(&attempt.prepared, raise, end)).await?,
-            None => self.data_to_keep(revision).await,
+        let raise = match least_raise(&attempt.action).map_err(|refused| refused.to_string())? {
+            Some(least) => Some(self.choose_raise(revision, least).await),
+            None => None,
         };
-        Ok(())
+        attempt.skipped = raise.map(Raise::skipped);
+        match attempt.restore.as_mut().zip(raise) {
+            Some((restore, raise)) => {
+                Box::pin(self.build_data(restore, &attempt.witness, raise, end)).await?;
+            }
+            None => attempt.kept = self.data_to_keep(revision).await,
+        }
+        Ok(None)
     }
 
     async fn before(&self, attempt: &mut Attempt) -> Result<(), String> {
-        if restores(&attempt.prepared.action) {
+        if restores(&attempt.action) {
             self.own.log_out();
         } else {
             let raise = attempt.skipped.as_ref().map(Raise::over);
@@ -121,14 +189,6 @@ impl StartAlone for EtcdAdapter {
             attempt.notes.extend(raise.map(|raise| format!("revision raised by {}", raise.by)));
         }
         self.forget_peers()
-    }
-
-    async fn is_up(&self) -> Result<(), String> {
-        let now = self.membership(WRITE).await?;
-        if now.is_alone() && now.leads() {
-            return Ok(());
-        }
-        Err(format!("etcd is not the only voter and leader: {}", now.quorum()))
     }
 
     async fn after(&self, attempt: &mut Attempt, within: Duration) -> Result<(), String> {
@@ -148,101 +208,18 @@ impl StartAlone for EtcdAdapter {
         Ok(())
     }
 
-    async fn observe(&self, attempt: &Attempt, _within: Duration) -> Seen {
-        let now = match self.membership(WRITE).await {
-            Ok(now) => now,
-            Err(why) => {
-                let measures = Witness::default().with("member", Measure::Unreachable);
-                return Seen { measures, ..Seen::silent(why) };
+    async fn observe(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
+        let (mut seen, status) = tokio::join!(self.seen(attempt), self.own.status(WRITE));
+        seen.history = status.ok().and_then(|it| history(it.header?.cluster_id));
+        let Some(now) = seen.data.as_ref().filter(|_| seen.flaw.is_none()) else { return seen };
+        let checked = match depth {
+            Depth::Contents if now.position >= attempt.kept.position => {
+                Box::pin(self.holds(attempt, within)).await
             }
+            // A member behind its witness is judged by its revision.
+            Depth::Status | Depth::Contents => Ok(None),
+            Depth::Write => self.write(attempt, now).await.map(|()| None),
         };
-        let (was, revision) = (revision_in(&attempt.kept), now.revision);
-        let flaw = if now.is_alone() && now.leads() {
-            None
-        } else if revision < was {
-            // etcd answers only once it has loaded its store, so this needs no quorum.
-            Some(Flaw::Lost(format!("revision {was} before, {revision} now")))
-        } else {
-            Some(Flaw::Unfit(now.quorum()))
-        };
-        let data = Some(Reading::at(u64::try_from(revision).ok()));
-        Seen { measures: now.witness(), data, flaw, fact: Some("the only voter".to_owned()) }
-    }
-
-    async fn write(&self, attempt: &Attempt, seen: &Seen) -> Result<(), Flaw> {
-        match self.test_write(attempt).await {
-            Ok(true) => {
-                self.check_raise(attempt, seen.data.as_ref().unwrap_or(&attempt.kept)).await
-            }
-            Ok(false) => Err(Flaw::Unfit("what was written is not what is read".to_owned())),
-            Err(failed) if failed.has(Code::ResourceExhausted) => {
-                let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
-                Err(Flaw::Unfit(format!("it leads, but refuses writes: {failed}; {next}")))
-            }
-            Err(failed) => Err(Flaw::Unknown(format!("the test write failed: {failed}"))),
-        }
-    }
-
-    async fn footprint(&self) -> Result<Footprint, String> {
-        Ok(Footprint {
-            data: vec![self.copies.data_dir.clone(), self.wal_dir().await],
-            // A new host has no log yet.
-            other: Vec::from_iter(self.separate_wal_dir().await),
-            copies: self.copies.forensic_dir.clone(),
-        })
-    }
-
-    async fn read_copy(&self) -> Result<Reading, String> {
-        let disk = MemberReader::read_disk(self, PREFLIGHT_MAX).await?;
-        if disk.position.unwrap_or(0) == 0 {
-            let empty = || format!("{} holds no data", self.copies.data_dir.display());
-            return Err(disk.problem.unwrap_or_else(empty));
-        }
-        Ok(disk)
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Declarable for EtcdAdapter {
-    async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
-        if restores(request.action) {
-            return Box::pin(self.examine_restore(request)).await;
-        }
-        let (witness, mut preflight) = Box::pin(self.examine_own_data(request)).await?;
-        if request.survives && matches!(request.occasion, Occasion::Preflight) {
-            Box::pin(self.add_kept(&mut preflight, request.deadline)).await;
-            Box::pin(self.rehearse_scan(&mut preflight, request.ask)).await;
-        }
-        Ok((witness, preflight))
-    }
-
-    fn kept(&self, witness: &Witness) -> Result<Reading, String> {
-        let was = KeyspaceSummary::of_witness(witness).ok_or("the witness has no key count")?;
-        Ok(Reading::at(u64::try_from(was.revision).ok()))
-    }
-
-    async fn liveness(&self, member: &str, limit: Duration) -> Liveness {
-        self.liveness_of(member, limit).await
-    }
-
-    async fn copies(&self) -> Result<Option<Copies>, String> {
-        Ok(Some(self.copies_with_log().await))
-    }
-
-    fn changes_data(&self, _start: Option<StartKind>) -> bool {
-        true
-    }
-
-    async fn history(&self) -> Option<Word> {
-        history(self.own.status(WRITE).await.ok()?.header?.cluster_id)
-    }
-
-    async fn holds(&self, attempt: &Attempt, within: Duration) -> Result<Option<String>, Flaw> {
-        // Only a rehearsal has no witness.
-        let Some(was) = KeyspaceSummary::of_witness(&attempt.prepared.witness) else {
-            return Ok(None);
-        };
-        self.compare_keys(was, within).await.map(Some)
+        Seen { compared: checked.clone().ok().flatten(), flaw: checked.err(), ..seen }
     }
 }

@@ -12,7 +12,7 @@
 //!   primitives, the work after its start, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
 //!   other members join the survivor. [`raise`]: keeps it from using a revision again.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
-//! * [`reading`], [`lineage`]: the member's readings, and the forks of its history. [`fault`]: wrong disks.
+//! * [`reading`]: the member's readings. [`fault`]: wrong disks.
 //! * [`trouble`], [`idle`], [`etcdctl`]: why a member is out, and the cures. [`voters`]: its member list.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 //! * [`limits`]: the checks for `doctor`.
@@ -30,7 +30,6 @@ mod intact;
 mod join;
 mod join_only;
 mod limits;
-mod lineage;
 mod mark;
 mod measure;
 mod member;
@@ -57,30 +56,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{AdapterName, MemberId, ProposalId};
+use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use self::act::check_declaration;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
-use self::declare::ASK;
 use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
-use crate::action::role::{ClusterView, Roles};
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared,
-    Snapshots, Witness,
-};
+use crate::action::alone::Liveness;
+use crate::action::role::ClusterView;
+use crate::action::{Action, Adapter, Measure, Observation, Parameter, Parameters, Snapshots};
+use crate::host::GateConfig;
 use crate::host::join::join_all;
-use crate::host::{GateConfig, Supervisor};
 use crate::member::copies::Copies;
 use crate::member::service::Service;
-use crate::remediations::data::{Progress, Repository};
-use crate::remediations::declare::lineage::Lineage;
-use crate::remediations::declare::system::{Liveness, Occasion};
+use crate::observe::lineage::Lineage;
 use crate::remediations::rejoin::Rejoin;
 use crate::transport::Access;
 
@@ -112,9 +104,9 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 /// The longest wait for the member before its revision is read from its disk.
 const POSITION: Duration = Duration::from_secs(1);
 
-/// Acts on the etcd member beside this agent, and through it on its cluster.
+/// The primitives of the etcd member beside this agent, and through it of its cluster.
 #[derive(Debug, Clone)]
-pub struct EtcdAdapter {
+struct EtcdAdapter {
     member: String,
     own: Client,
     /// Shared by all clones, because amendments add and move members.
@@ -122,13 +114,9 @@ pub struct EtcdAdapter {
     copies: Copies,
     store: Store,
     service: Option<Service>,
-    permits: PermitOffers,
     restore_program: Option<PathBuf>,
     /// The agent's own data directory.
     agent_dir: Option<PathBuf>,
-    /// The store of `[adapter.data]`.
-    repository: Option<Repository>,
-    progress: Progress,
     lineage: Lineage,
     /// The folder in which the running member's log was last read. It is locked during a reading, so
     /// that a disk that hangs blocks only one thread.
@@ -139,32 +127,16 @@ pub struct EtcdAdapter {
     listed: Arc<watch::Sender<Option<voters::Listed>>>,
     idle: idle::IdleWatch,
     etcdctl: etcdctl::Etcdctl,
-    /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
+    /// Whether the start command is checked. The caller of [`EtcdConfig::adapter`] answers for its own.
     checks_command: bool,
 }
 
 impl EtcdAdapter {
-    /// Creates the adapter for `member`. Without a `supervisor` it refuses `declare-dead`.
-    ///
-    /// # Errors
-    /// [`EtcdConfigInvalid`] for an invalid address, or copies inside the data directory.
-    pub fn new(
-        member: &str,
-        config: EtcdConfig,
-        supervisor: Option<Supervisor>,
-        permits: Permits,
-    ) -> Result<Self, EtcdConfigInvalid> {
-        let service = supervisor
-            .and_then(|it| Service::leaving(crate::member::stop_check::Remains::of_process(&it)));
-        Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
-    }
-
     fn with(
         member: &str,
         config: EtcdConfig,
         access: &Access,
         service: Option<Service>,
-        permits: PermitOffers,
     ) -> Result<Self, EtcdConfigInvalid> {
         let client = |key, url: &String| {
             let wrong = |why| EtcdConfigInvalid { key, value: url.clone(), why };
@@ -184,11 +156,8 @@ impl EtcdAdapter {
             store: Store::new(&config.data_dir),
             copies: Copies::new(config.data_dir, config.forensic_dir),
             service,
-            permits,
             restore_program: None,
             agent_dir: None,
-            repository: None,
-            progress: Progress::default(),
             polled_log: Arc::default(),
             noting_peers: Arc::default(),
             listed: Arc::default(),
@@ -263,127 +232,6 @@ impl EtcdAdapter {
         let measured = self.membership(deadline).await?;
         let held = KeyspaceSummary::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
         Ok(MemberState { held, ..measured })
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Adapter for EtcdAdapter {
-    fn describe(&self) -> Description {
-        let gaps = [
-            "after a compaction, keys are compared by count and by samples, not by hash",
-            "only the newest file of the write-ahead log is checked before the survivor is stopped",
-        ];
-        Description::judging("etcd", PARAMETERS.kinds, &gaps)
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles {
-            cluster: Some(self),
-            restarts: Some(self),
-            reader: Some(self),
-            rehearsal: Some(self),
-            ..Roles::default()
-        }
-    }
-
-    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&match self.measured(None, deadline).await {
-            Ok(measured) => measured.witness(),
-            Err(_) => Witness::default().with("member", Measure::Unreachable),
-        })
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        if action.kind != Kind::DeclareDead {
-            return self.own_actions().adapter().prepare(action, plan, deadline).await;
-        }
-        check_declaration(action)?;
-        // Whatever is asked first and whatever next, all of it stays within the deadline.
-        let survivor = self.survivor(action, deadline / 3);
-        let (witness, found) = survivor.examine(action, Occasion::Prepare, deadline).await?;
-        let preconditions = found.preconditions;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        if action.kind != Kind::DeclareDead {
-            return self.own_actions().adapter().preflight(action, plan, deadline).await;
-        }
-        check_declaration(action)?;
-        let survivor = self.survivor(action, deadline / 3);
-        Ok(survivor.examine(action, Occasion::Preflight, deadline).await?.1)
-    }
-
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind != Kind::DeclareDead {
-            return self.own_actions().adapter().execute(prepared, order).await;
-        }
-        if let Err(refused) = check_declaration(&prepared.action) {
-            return Execution::refused(refused);
-        }
-        let done = self.survivor(&prepared.action, ASK).execute(prepared, order).await;
-        self.progress.clear();
-        done
-    }
-
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        if prepared.action.kind != Kind::DeclareDead {
-            return self.own_actions().adapter().verify(prepared, deadline).await;
-        }
-        self.survivor(&prepared.action, ASK).verify(prepared, deadline).await
-    }
-
-    async fn clean_up(&self, prepared: &Prepared) {
-        self.survivor(&prepared.action, ASK).clean_up(prepared).await;
-        if prepared.action.kind != Kind::DeclareDead {
-            self.own_actions().adapter().clean_up(prepared).await;
-        }
-    }
-
-    fn progress(&self) -> Option<String> {
-        self.progress.now()
-    }
-
-    fn starts_alone(&self) -> bool {
-        true
-    }
-
-    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
-        self.survivor(action, ASK).bytes_to_copy().await
-    }
-
-    fn copies(&self, kind: Kind) -> bool {
-        kind == Kind::DeclareDead
-    }
-
-    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind != Kind::DeclareDead {
-            return self.own_actions().adapter().rollback(prepared, order).await;
-        }
-        self.survivor(&prepared.action, ASK).roll_back(prepared, order).await
-    }
-
-    async fn verify_rollback(
-        &self,
-        prepared: &Prepared,
-        proposal: &ProposalId,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        if prepared.action.kind != Kind::DeclareDead {
-            return self.verify(prepared, deadline).await;
-        }
-        self.survivor(&prepared.action, ASK).verify_roll_back(prepared, proposal).await
     }
 }
 

@@ -13,7 +13,6 @@ use super::{EtcdAdapter, wal};
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
 use crate::host::program::{Output, Program, Stdout};
-use crate::member::copies::Copies;
 use crate::member::service::Service;
 
 /// The time limit of a tool's `--help`, which may include the start of a container.
@@ -63,15 +62,14 @@ impl EtcdAdapter {
         (set != resolved(&self.copies.data_dir.join(wal::WAL))).then_some(set)
     }
 
-    /// Returns the forensic copies, with a log outside the data directory if the agent could put it back.
-    pub(super) async fn copies_with_log(&self) -> Copies {
+    /// Returns a log outside the data directory that a forensic copy covers, because the agent could put it back.
+    pub(super) async fn copied_log(&self) -> Option<PathBuf> {
         let is_writable = self.unwritable_log().await.is_none();
         let (data, copies) = (resolved(&self.copies.data_dir), resolved(&self.copies.forensic_dir));
         let is_apart = |log: &Path| {
             !(log.starts_with(&data) || data.starts_with(log) || copies.starts_with(log))
         };
-        let log = self.separate_wal_dir().await.filter(|log| is_writable && is_apart(log));
-        self.copies.clone().with_others(Vec::from_iter(log))
+        self.separate_wal_dir().await.filter(|log| is_writable && is_apart(log))
     }
 
     /// Returns a warning if [`Self::complete_log`] would lack the permission.

@@ -12,6 +12,7 @@ use super::client::{CallFailed, Contact};
 use super::measure::MemberState;
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::store::{Scan, Summary};
+use crate::action::alone::Request;
 use crate::action::{
     ConditionResult, Declared, Measure, Precondition, Preflight, PrepareRefused, Witness,
 };
@@ -19,7 +20,6 @@ use crate::host::launch::Launch;
 use crate::member::forensic;
 use crate::member::service::{MANAGERS, Service};
 use crate::member::text::list;
-use crate::remediations::declare::system::Request;
 use crate::transport::Credentials;
 
 /// etcd's default `--quota-backend-bytes`.

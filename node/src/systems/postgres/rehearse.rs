@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
-use quorate_attest::reading::{Reading, Role};
+use quorate_attest::reading::Role;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::WRITE;
 use super::rejoin::write_standby;
 use super::{ASK, Postgres, disk};
-use crate::action::alone::{Attempt, Footprint, Seen, StartAlone};
+use crate::action::alone::{Attempt, Depth, Footprint, Seen, StartAlone};
 use crate::action::{MemberReader as _, Order};
 use crate::host::durable::ignore_missing;
 use crate::member::wait::Wait;
@@ -25,15 +25,15 @@ const POLL: Duration = Duration::from_millis(250);
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl StartAlone for Postgres {
-    async fn footprint(&self) -> Result<Footprint, String> {
+    async fn footprint(&self, _is_whole: bool) -> Result<Footprint, String> {
         let copies = self.forensic_dir.clone();
-        Ok(Footprint { data: self.directories(ASK).await, other: Vec::new(), copies })
+        Ok(Footprint { data: self.directories(ASK).await, copies, ..Footprint::default() })
     }
 
-    async fn read_copy(&self) -> Result<Reading, String> {
+    async fn stage(&self, attempt: &mut Attempt, _within: Duration) -> Result<Option<u64>, String> {
         disk::require_data(&self.data_dir).await?;
-        let mut reading = disk::read(&self.data_dir).await?;
-        reading.problem.take().map_or(Ok(reading), Err)
+        attempt.kept = disk::read(&self.data_dir).await?;
+        attempt.kept.problem.take().map_or(Ok(None), Err)
     }
 
     async fn before(&self, attempt: &mut Attempt) -> Result<(), String> {
@@ -44,10 +44,6 @@ impl StartAlone for Postgres {
             if is_primary { write_standby(data_dir, "", None) } else { Ok(()) }
         })
         .await
-    }
-
-    async fn is_up(&self) -> Result<(), String> {
-        self.status(&self.own, ASK).await.map(drop)
     }
 
     async fn after(&self, _attempt: &mut Attempt, within: Duration) -> Result<(), String> {
@@ -77,7 +73,7 @@ impl StartAlone for Postgres {
         Ok(())
     }
 
-    async fn observe(&self, _attempt: &Attempt, _within: Duration) -> Seen {
+    async fn observe(&self, _attempt: &Attempt, _depth: Depth, _within: Duration) -> Seen {
         let status = self.status(&self.own, ASK).await;
         status.map_or_else(Seen::silent, |it| Seen { data: Some(it.reading), ..Seen::default() })
     }

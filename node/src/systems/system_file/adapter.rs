@@ -23,25 +23,24 @@ use super::placeholder::Values;
 use super::script::Script;
 use super::session::KeptClient;
 use super::settings::SystemFile;
-use crate::action::role::{ClusterView, Roles};
-use crate::action::{
-    Action, Adapter, Description, DiskOpener as _, Execution, Measure, MeasuredEffect,
-    MemberReader as _, Observation, Order, Parameter, Parameters, PermitOffers, Plan, Preflight,
-    PrepareRefused, Prepared, Witness,
-};
+use crate::action::alone::WitnessKeys;
+use crate::action::role::ClusterView;
+use crate::action::system::System;
+use crate::action::{Adapter, Measure, MemberReader as _, Parameter, Parameters, Witness};
 use crate::host::GateConfig;
 use crate::host::confirmations::Check;
 use crate::host::disk_identity::{MarkerGuard, resolved};
+pub(super) use crate::host::disk_lock::PATIENCE;
 use crate::member::copies::Copies;
 use crate::member::service::{MANAGERS, Service};
 use crate::member::site::Site;
 use crate::member::wait::Wait;
 use crate::observe::agent_state::AgentState;
+use crate::observe::lineage::Lineage;
 use crate::observe::own_ids::OwnIds;
 use crate::probe::Probe;
 use crate::profile::HostPort;
-use crate::remediations::declare::lineage::Lineage;
-use crate::remediations::declare::system::Occasion;
+use crate::remediations::declare::{Declaration, Restores};
 use crate::remediations::rejoin::Rejoin;
 use crate::remediations::table::{AdapterConfigError, Table};
 
@@ -56,14 +55,18 @@ pub(super) const PARAMETERS: Parameters = Parameters {
 };
 /// The pause between two attempts of a step, and between two readings of a verdict.
 pub(super) const AGAIN: Duration = Duration::from_secs(1);
-/// The time that a reading of the disk gets to finish before a decided action ends it.
-pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 
 // A restart's witness has the names of the process's measurements too.
 const POSITION: &str = "data.position";
 const HISTORY: &str = "data.history";
 const FORKS: &str = "data.forks";
 const PARTICIPATING: &str = "participating";
+pub(super) const KEYS: WitnessKeys = WitnessKeys {
+    position: Some(POSITION),
+    history: Some(HISTORY),
+    forks: Some(FORKS),
+    required: &[],
+};
 
 #[derive(Debug, Clone)]
 pub(super) struct FileAdapter {
@@ -74,7 +77,6 @@ pub(super) struct FileAdapter {
     pub(super) service: Service,
     /// It restores every data directory, but only [`Self::all_copies`] copies them all.
     pub(super) copies: Copies,
-    pub(super) permits: PermitOffers,
     pub(super) agent: AgentState,
     pub(super) lineage: Lineage,
     pub(super) disk: Disk,
@@ -112,12 +114,11 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let command = here.file.has_data.as_ref().map(Script::text).unwrap_or_default();
     let setting = [here.data.display().to_string(), command];
     agent.confirmations().register(Check::HasData, site.member, &setting);
-    Ok(Arc::new(FileAdapter {
+    let file = Arc::new(FileAdapter {
         config: resolved(site.file),
         own: site.probe.own.clone().ok_or_else(|| needs("[probe] address"))?,
         service: Service::of(site, &table).ok_or_else(|| needs(MANAGERS))?,
         copies: Copies::new(here.data.clone(), forensic_dir).without(&here.file.not_copied),
-        permits: site.permit_offers(),
         lineage: Lineage::new(agent.clone()),
         ids: OwnIds::new(&here.state, agent.clone()),
         files: FileWatch::new(&here.state),
@@ -129,7 +130,30 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         marker: MarkerGuard::default(),
         step: site.execute,
         here,
-    }))
+    });
+    let declaration = Declaration {
+        system: file.clone(),
+        settings: file.alone_settings(),
+        member: site.member.to_string(),
+        service: Some(file.service.clone()),
+        copies: file.copies.clone(),
+        disk: Some(file.disk.lock()),
+        permits: site.permit_offers(),
+        lineage: file.lineage.clone(),
+        restores: Restores::default(),
+        program: None,
+    };
+    Ok(System {
+        name: NAME,
+        reader: Some(file.clone()),
+        cluster: Some(file.clone()),
+        starts: Some(file.clone()),
+        restarts: Some(file.clone()),
+        rehearsal: Some(file),
+        procedures: vec![declaration.adapter()],
+        ..System::default()
+    }
+    .adapter())
 }
 
 /// Returns the measurements of `reading`, which [`data_in`] reads back.
@@ -144,20 +168,16 @@ pub(super) fn witness_of(reading: &Reading) -> Witness {
 }
 
 pub(super) fn data_in(witness: &Witness) -> Reading {
-    let mut data = Reading::at(witness.get(POSITION).value().and_then(|it| it.parse().ok()));
-    data.history = witness.get(HISTORY).value().and_then(|it| it.parse().ok());
-    let forks = witness.get(FORKS).value().unwrap_or_default().lines();
-    data.forks = forks.filter_map(|fork| fork.parse().ok()).collect();
-    data
+    KEYS.data_in(witness)
 }
 
 impl FileAdapter {
     pub(super) fn values(&self) -> Values {
-        self.here.values(self.agent.view().history().map(|log| log.charter()))
+        self.here.values(self.agent.addresses(&self.here.cluster).as_ref())
     }
 
     pub(super) fn members(&self) -> BTreeMap<MemberId, HostPort> {
-        self.here.members(self.agent.view().history().map(|log| log.charter()))
+        self.here.members(self.agent.addresses(&self.here.cluster).as_ref())
     }
 
     /// Returns, for each member, a probe that only shows whether something listens at its address.
@@ -196,108 +216,6 @@ impl FileAdapter {
             Wait::until(end, AGAIN).again_or(why).await?;
         }
         Ok(())
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Adapter for FileAdapter {
-    fn describe(&self) -> Description {
-        Description::judging(NAME, PARAMETERS.kinds, &[])
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        Roles {
-            cluster: Some(self),
-            restarts: Some(self),
-            reader: Some(self),
-            starts: Some(self),
-            rehearsal: Some(self),
-            ..Roles::default()
-        }
-    }
-
-    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&witness_of(&self.read_running(deadline).await.unwrap_or_default()))
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        Ok(self.prepare_to_execute(action, plan, deadline).await?.0)
-    }
-
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        if action.leaves(self.here.member.as_str()) && self.agent.is_executing() {
-            self.open_disk().await;
-        }
-        let (witness, preflight) =
-            self.survivor().examine(action, Occasion::Prepare, deadline).await?;
-        let (action, plan) = (action.clone(), plan.clone());
-        let preconditions = preflight.preconditions.clone();
-        Ok((Prepared { action, plan, witness, preconditions }, Some(preflight)))
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(self.survivor().examine(action, Occasion::Preflight, deadline).await?.1)
-    }
-
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let _disk = self.disk.take(PATIENCE).await;
-        self.survivor().execute(prepared, order).await
-    }
-
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        self.survivor().verify(prepared, deadline).await
-    }
-
-    async fn clean_up(&self, prepared: &Prepared) {
-        let _disk = self.disk.take(PATIENCE).await;
-        self.survivor().clean_up(prepared).await;
-    }
-
-    fn starts_alone(&self) -> bool {
-        true
-    }
-
-    fn copies(&self, kind: Kind) -> bool {
-        kind == Kind::DeclareDead
-    }
-
-    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
-        self.survivor().bytes_to_copy().await
-    }
-
-    /// Beyond the start itself, a reading of the disk and `before` each get the time of a step.
-    fn device_time(&self, _action: &Action) -> Duration {
-        self.here.file.start_timeout + self.step * 2
-    }
-
-    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let _disk = self.disk.take(PATIENCE).await;
-        self.survivor().roll_back(prepared, order).await
-    }
-
-    async fn verify_rollback(
-        &self,
-        prepared: &Prepared,
-        proposal: &ProposalId,
-        _: Duration,
-    ) -> MeasuredEffect {
-        self.survivor().verify_roll_back(prepared, proposal).await
     }
 }
 

@@ -25,6 +25,7 @@ use super::reading::Details;
 use super::settings::Source;
 use crate::action::{DiskError, DiskOpener};
 use crate::host::OtherData;
+use crate::host::disk_lock::{self, DiskLock};
 use crate::host::held::{self, HeldFile};
 use crate::host::mark::Mark;
 use crate::host::orphan::kill_orphans;
@@ -94,15 +95,12 @@ impl Drop for Cleanup<'_> {
 impl Disk {
     /// Gives a reading `patience` to finish, and then ends it. None begins while the result is held.
     pub(super) async fn take(&self, patience: Duration) -> MutexGuard<'_, Option<LastReading>> {
-        let mut taking = std::pin::pin!(self.last.lock());
-        let mut pause = patience;
-        loop {
-            if let Ok(guard) = tokio::time::timeout(pause, &mut taking).await {
-                return guard;
-            }
-            self.command.borrow().iter().for_each(CancellationToken::cancel);
-            pause = POLL;
-        }
+        disk_lock::take(&self.last, &self.command, patience).await
+    }
+
+    /// Returns the same right for a procedure.
+    pub(super) fn lock(&self) -> DiskLock {
+        DiskLock(self.last.clone(), Arc::clone(&self.command))
     }
 }
 

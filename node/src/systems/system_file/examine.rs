@@ -11,13 +11,16 @@ use super::adapter::{FileAdapter, witness_of};
 use super::installation::ASK;
 use super::script::SHELL;
 use super::settings::Probe;
+use crate::action::alone::{Occasion, Request};
 use crate::action::role::Starts as _;
-use crate::action::{Action, DiskError, Measure, Precondition, Preflight, PrepareRefused, Witness};
+use crate::action::{
+    Action, DiskError, DiskOpener as _, Measure, Precondition, Preflight, PrepareRefused, Witness,
+};
 use crate::host::program::Program;
+use crate::member::copies::space::Space;
 use crate::member::service::Manager;
+use crate::member::service::readiness::can_stop;
 use crate::member::text::list;
-use crate::remediations::declare::checks::{Space, can_stop};
-use crate::remediations::declare::system::{Occasion, Request};
 
 /// The name in the witness of the place from which the position is known.
 pub(super) const SOURCE: &str = "source";
@@ -52,6 +55,10 @@ impl FileAdapter {
     ) -> Result<(Witness, Preflight), PrepareRefused> {
         let (member, start) = (&self.here.member, request.declared.start);
         self.check_request(request.action, start)?;
+        let is_prepared = matches!(request.occasion, Occasion::Prepare);
+        if is_prepared && request.survives && self.agent.is_executing() {
+            self.open_disk().await;
+        }
         let running = self.now().await;
         let mut preflight = Preflight::new(vec![self.no_quorum(&running)]);
         if request.survives {
@@ -193,7 +200,8 @@ impl FileAdapter {
                     .to_owned(),
             );
         }
-        let stays_alone = self.agent.view().history().is_some_and(|log| self.here.stays_alone(log));
+        let is_only_member = self.agent.is_only_member(&self.here.cluster, &self.here.member);
+        let stays_alone = self.here.stays_alone(is_only_member);
         if !stays_alone && let Ok(Some(setting)) = self.here.detect(&self.values()).await {
             found.push(format!(
                 "{setting} would start it alone, so the gate refuses its next start"

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
 use serde::Deserialize;
 
@@ -17,6 +16,7 @@ use super::settings::SystemFile;
 use crate::host::disk_identity::resolved;
 use crate::host::program::{CallFailed, Output, Program};
 use crate::host::{GateConfig, Place};
+use crate::observe::cluster_facts::Addresses;
 use crate::profile::HostPort;
 
 /// The time limit of a command that only looks at something.
@@ -79,22 +79,20 @@ impl Installation {
         })
     }
 
-    /// Returns the members' client addresses, with the changes that `charter` records.
-    pub(super) fn members(&self, charter: Option<&Charter>) -> BTreeMap<MemberId, HostPort> {
+    /// Returns the members' client addresses, with the changes that are `recorded` since `init`.
+    pub(super) fn members(&self, recorded: Option<&Addresses>) -> BTreeMap<MemberId, HostPort> {
         let mut all = self.configured.clone();
-        let Some(charter) = charter else { return all };
-        for (member, recorded) in charter.member_addresses(&self.cluster) {
-            // A host that was replaced is still at its own address, and not at its successor's.
-            if member != self.member {
-                all.extend(recorded.client.parse().map(|address| (member, address)));
-            }
+        let Some(recorded) = recorded else { return all };
+        // A host that was replaced is still at its own address, and not at its successor's.
+        for (member, address) in recorded.iter().filter(|(member, _)| **member != self.member) {
+            all.extend(address.as_ref().and_then(|it| Some((member.clone(), it.parse().ok()?))));
         }
-        all.retain(|it, _| *it == self.member || charter.member(&self.cluster, it).is_some());
+        all.retain(|member, _| *member == self.member || recorded.contains_key(member));
         all
     }
 
-    pub(super) fn values(&self, charter: Option<&Charter>) -> Values {
-        let all = self.members(charter);
+    pub(super) fn values(&self, recorded: Option<&Addresses>) -> Values {
+        let all = self.members(recorded);
         let named = Values::new(self.cluster.as_str(), self.member.as_str());
         let values = all.get(&self.member).into_iter().fold(named, Values::at);
         let all = all.into_iter().map(|(member, address)| (member.to_string(), address));

@@ -11,17 +11,17 @@ use tokio::time::Instant;
 use super::adapter::{FileAdapter, PATIENCE, data_in, witness_of};
 use super::disk::LastReading;
 use super::examine::USUAL;
-use super::pending::Pending;
 use super::placeholder::Values;
 use crate::action::{Precondition, Preflight, Prepared, Witness};
 use crate::host::GateConfig;
+use crate::host::pending::Pending;
 use crate::member::copies::Copies;
 use crate::member::forensic::share_a_volume;
 use crate::member::membership::{
     JoinStyle, Joins, Membership, OldData, Promotion, Standing, Step, Survey,
 };
 use crate::member::service::Service;
-use crate::remediations::declare::survivor::until_healthy;
+use crate::member::service::readiness::until_healthy;
 
 /// A member that takes writes, through which another one joins.
 pub(super) struct Donor {

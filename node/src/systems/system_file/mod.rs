@@ -29,7 +29,6 @@ mod lint;
 mod mark;
 mod members;
 mod parse;
-mod pending;
 mod placeholder;
 mod quoting;
 mod reading;

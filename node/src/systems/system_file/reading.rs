@@ -20,13 +20,13 @@ use super::file_watch::Run;
 use super::flush::{Flushes, Log};
 use super::installation::ASK;
 use super::known_files::Listing;
-use super::pending::Pending;
 use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
 use crate::action::{DiskError, DiskOpener, MemberReader};
 use crate::host::OtherData;
 use crate::host::join::join_all;
+use crate::host::pending::Pending;
 use crate::observe::own_ids::history_of;
 
 /// Each key, with the most wrong letters in a misspelling of it. Ordinary words such as `mode` and `service`

@@ -4,8 +4,6 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use quorate_attest::charter::Charter;
-use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::start::StartKind;
 use quorate_attest::{mutant, terminal};
@@ -13,13 +11,14 @@ use quorate_platform::file;
 use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use super::installation::{ASK, Installation, SystemTable};
-use super::pending::Pending;
 use super::placeholder::Values;
 use super::settings::SystemFile;
 use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
+use crate::host::pending::Pending;
 use crate::host::program::QUOTED_CHARS_MAX;
 use crate::host::{GateConfig, Place};
+use crate::observe::cluster_facts::Addresses;
 
 /// A file in the agent's data directory. It records that the last effective start alone has left
 /// a setting which `[alone] detect` finds, such as a member list with one entry.
@@ -55,18 +54,18 @@ impl FileStart {
         table: &toml::Value,
         names: (&ClusterId, &MemberId),
         (config, data_dir): (&Path, &Path),
-        (gate, charter): (&GateConfig, &Charter),
+        (gate, members): (&GateConfig, &Addresses),
     ) -> Result<Self, String> {
         let table: SystemTable = quorate_platform::settings::convert(table.clone())?;
         let folder = file::parent(config);
         let file = SystemFile::read(&folder.join(&table.file)).map_err(|why| why.to_string())?;
         let here = Installation::new((file, &table), names, (folder, data_dir), gate)?;
-        Ok(Self { values: here.values(Some(charter)), here, stays_alone: false })
+        Ok(Self { values: here.values(Some(members)), here, stays_alone: false })
     }
 
-    /// Adds the gate's verified log, if it has one.
-    pub(crate) fn knowing(self, log: Option<&History>) -> Self {
-        Self { stays_alone: log.is_some_and(|log| self.here.stays_alone(log)), ..self }
+    /// Adds whether the member is its cluster's only one, if the gate has a verified log.
+    pub(crate) fn knowing(self, is_only_member: Option<bool>) -> Self {
+        Self { stays_alone: self.here.stays_alone(is_only_member), ..self }
     }
 
     /// Returns the program and the start of the file's `command`, with today's values, if it has one.
@@ -156,19 +155,10 @@ impl FileStart {
 }
 
 impl Installation {
-    /// Returns whether this member survived an effective declaration, and no other has returned since.
-    pub(super) fn is_only_member(&self, log: &History) -> bool {
-        let Some(known) = log.cluster(&self.cluster) else { return false };
-        let (survivor, dead) = (&known.standing.survivor, &known.standing.dead_members);
-        let mut members = log.charter().members(&self.cluster).map(|line| &line.member);
-        survivor.as_ref().is_some_and(|survivor| survivor.runs && survivor.member == self.member)
-            && members.all(|member| *member == self.member || dead.contains_key(member))
-    }
-
     /// Returns whether the member may start with the setting that its declaration has left. That founds
     /// no second cluster while every other gate is closed (*one-survivor*).
-    pub(super) fn stays_alone(&self, log: &History) -> bool {
-        (self.is_only_member(log) || mutant::is("former-survivor-stays-alone"))
+    pub(super) fn stays_alone(&self, is_only_member: Option<bool>) -> bool {
+        is_only_member.is_some_and(|is| is || mutant::is("former-survivor-stays-alone"))
             && LASTING.inside(&self.state).read().is_some()
     }
 

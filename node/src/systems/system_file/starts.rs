@@ -5,8 +5,8 @@ use quorate_attest::id::MemberId;
 use quorate_attest::start::StartKind;
 
 use super::adapter::{FileAdapter, PATIENCE};
-use super::pending::Pending;
 use crate::action::starts::{AfterStart, StartProfile, Starts};
+use crate::host::pending::Pending;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]

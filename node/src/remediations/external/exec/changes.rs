@@ -20,8 +20,8 @@ pub(super) fn promised(names: &[String], witness: &Witness) -> Result<Preconditi
 }
 
 /// The last of that name: the program's own conditions stand before it.
-fn names(prepared: &Prepared) -> Vec<String> {
-    let kept = prepared.preconditions.iter().rfind(|condition| condition.name == CHANGES);
+fn names(conditions: &[Precondition]) -> Vec<String> {
+    let kept = conditions.iter().rfind(|condition| condition.name == CHANGES);
     kept.and_then(|kept| serde_json::from_str(&kept.fact).ok()).unwrap_or_default()
 }
 
@@ -36,17 +36,17 @@ pub(super) enum Subject {
 /// Accepts a program's *effective* only if every signal that it named has changed; after a rollback, only if every one
 /// is as before.
 pub(super) fn shown(
-    prepared: &Prepared,
+    (witness, conditions): (&Witness, &[Precondition]),
     after: &Witness,
     measured: Subject,
     said: String,
 ) -> (Effect, String) {
-    let names = names(prepared);
+    let names = names(conditions);
     if names.is_empty() {
         return (Effect::Inconclusive, "the program named no signal to change".into());
     }
     for name in &names {
-        let (before, after) = (prepared.witness.get(name), after.get(name));
+        let (before, after) = (witness.get(name), after.get(name));
         if *before == Measure::Unreachable || *after == Measure::Unreachable {
             return (
                 Effect::Inconclusive,
@@ -63,7 +63,7 @@ pub(super) fn shown(
 
 /// Whether every signal it named was measured again and is as it was.
 pub(super) fn none_of_them(prepared: &Prepared, after: &Witness) -> bool {
-    let names = names(prepared);
+    let names = names(&prepared.preconditions);
     let same = |name: &String| {
         let before = prepared.witness.get(name);
         *before != Measure::Unreachable && before == after.get(name)

@@ -224,21 +224,20 @@ impl ExecAdapter {
     /// Asks the program what is so now, and holds it against what it had promised.
     async fn measured(
         &self,
-        prepared: &Prepared,
+        action: &Action,
+        before: (&Witness, &[Precondition]),
         measured: Subject,
         deadline: Duration,
     ) -> MeasuredEffect {
-        let mut request = request("verify", &prepared.action);
-        request.witness = Some(witness_json(&prepared.witness));
+        let mut request = request("verify", action);
+        request.witness = Some(witness_json(before.0));
         let answered = match self.ask::<VerifyJson>(&request, deadline).await {
             Ok(answered) => answered,
             Err(failure) => return MeasuredEffect::unmeasured(failure),
         };
         let after = witness_of(answered.witness);
         let (effect, difference) = match answered.effect.parse::<Effect>() {
-            Ok(Effect::Effective) => {
-                changes::shown(prepared, &after, measured, answered.difference)
-            }
+            Ok(Effect::Effective) => changes::shown(before, &after, measured, answered.difference),
             Ok(effect) => (effect, answered.difference),
             Err(_) => {
                 (Effect::Inconclusive, format!("the effect {:?} is not valid", answered.effect))
@@ -348,7 +347,8 @@ impl Adapter for ExecAdapter {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        self.measured(prepared, Subject::Effect, deadline).await
+        let before = (&prepared.witness, &*prepared.preconditions);
+        self.measured(&prepared.action, before, Subject::Effect, deadline).await
     }
 
     async fn verify_rollback(
@@ -357,7 +357,8 @@ impl Adapter for ExecAdapter {
         _: &ProposalId,
         deadline: Duration,
     ) -> MeasuredEffect {
-        self.measured(prepared, Subject::Rollback, deadline).await
+        let before = (&prepared.witness, &*prepared.preconditions);
+        self.measured(&prepared.action, before, Subject::Rollback, deadline).await
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::id::{MemberId, ProposalId};
-use quorate_attest::reading::Reading;
+use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use serde::Deserialize;
@@ -20,22 +19,20 @@ use tokio::time::Instant;
 
 use super::ExecAdapter;
 use super::changes::Subject;
-use crate::action::alone::{Attempt, Flaw, Seen, StartAlone};
-use crate::action::role::{Roles, Starts};
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PermitOffers,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
+use crate::action::alone::{
+    AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
 };
+use crate::action::role::Starts;
+use crate::action::system::System;
+use crate::action::{Adapter, MeasuredEffect, Precondition, Preflight, PrepareRefused, Witness};
 use crate::member::copies::Copies;
+use crate::member::service::readiness::{PROBE, can_stop};
 use crate::member::service::{MANAGERS, Service};
 use crate::member::site::Site;
+use crate::observe::lineage::Lineage;
 use crate::observe::peers::Peers;
 use crate::probe::Probe;
-use crate::remediations::declare::checks::can_stop;
-use crate::remediations::declare::lineage::Lineage;
-use crate::remediations::declare::old_data::OldData;
-use crate::remediations::declare::survivor::{PROBE, Survivor, is_healthy};
-use crate::remediations::declare::system::{Declarable, Liveness, Occasion, Request};
+use crate::remediations::declare::{Declaration, Restores};
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The table `[adapter.exec.start_alone]`.
@@ -55,18 +52,14 @@ pub(super) struct StartAloneTable {
     new_history: bool,
 }
 
-/// An `exec` adapter whose declarations the agent executes.
+/// The primitives of a start alone by a flag.
 #[derive(Debug)]
 struct ByFlag {
     new_history: bool,
     program: ExecAdapter,
-    member: MemberId,
     own: Probe,
     peers: Peers,
     service: Service,
-    copies: Copies,
-    permits: PermitOffers,
-    lineage: Lineage,
     starts: Vec<StartKind>,
     /// The duration of the program's last `prepare`.
     prepare_took: watch::Sender<Duration>,
@@ -103,38 +96,44 @@ pub(super) fn build(
         let key = if is_first { "start_alone.first_start" } else { "start_alone.cold_start" };
         return Err(table.refuse(key, "true", why));
     }
-    Ok(Arc::new(ByFlag {
+    let settings = AloneSettings {
+        probe: Some(own.clone()),
+        ask: Some(PROBE),
+        peers_setting: "that it has a [[peer]] table",
+        ..AloneSettings::default()
+    };
+    let mut other_kinds = program.clone();
+    other_kinds.kinds.retain(|kind| *kind != Kind::DeclareDead);
+    let by_flag = Arc::new(ByFlag {
         starts,
         new_history: config.new_history,
-        program,
-        member: site.member.clone(),
+        program: program.clone(),
         own,
         peers: Peers::of(site, table),
-        service,
+        service: service.clone(),
+        prepare_took: watch::Sender::default(),
+    });
+    let declaration = Declaration {
+        system: by_flag.clone(),
+        settings,
+        member: site.member.to_string(),
+        service: Some(service),
         copies: Copies::new(data_dir, forensic_dir),
+        disk: None,
         permits: site.permit_offers(),
         lineage: Lineage::new(table.guarded().agent),
-        prepare_took: watch::Sender::default(),
-    }))
+        restores: Restores::default(),
+        program: Some(Arc::new(program)),
+    };
+    Ok(System {
+        starts: (!by_flag.starts.is_empty()).then_some(by_flag),
+        procedures: vec![Arc::new(other_kinds), declaration.adapter()],
+        ..System::default()
+    }
+    .adapter())
 }
 
 impl ByFlag {
-    fn survivor(&self) -> Survivor<'_> {
-        Survivor {
-            system: self,
-            member: self.member.as_str(),
-            service: Some(&self.service),
-            permits: &self.permits,
-            lineage: &self.lineage,
-            old: OldData::Copied(&self.copies),
-            ask: PROBE,
-            grace: Duration::MAX,
-            pause: None,
-            histories: None,
-            peers_setting: "that it has a [[peer]] table",
-        }
-    }
-
     /// Checks that the agent can stop the member, and that its gate can start it alone.
     async fn startable(&self) -> Result<String, String> {
         let setting = self.service.command_setting();
@@ -165,7 +164,7 @@ impl ByFlag {
             self.prepare_took.send_replace(begun.elapsed());
             return Ok(measured);
         };
-        let mut conditions = earlier.preconditions.clone();
+        let mut conditions = earlier.to_vec();
         if *self.prepare_took.borrow() <= deadline / 4 {
             let late = |_| PrepareRefused::no_witness("the call `prepare`: the deadline passed");
             conditions =
@@ -178,27 +177,23 @@ impl ByFlag {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl StartAlone for ByFlag {
-    async fn is_up(&self) -> Result<(), String> {
-        is_healthy(&self.own).await
-    }
-
     /// The program compares the data, and makes its own test write.
-    async fn observe(&self, attempt: &Attempt, within: Duration) -> Seen {
+    async fn observe(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
+        if depth == Depth::Write {
+            return Seen::default();
+        }
+        let before = (&attempt.witness, &*attempt.preconditions);
         let MeasuredEffect { effect, after, difference } =
-            self.program.measured(&attempt.prepared, Subject::Effect, within).await;
+            self.program.measured(&attempt.action, before, Subject::Effect, within).await;
         let flaw = match effect {
             Effect::Effective => None,
             Effect::Ineffective | Effect::None => Some(Flaw::Unfit(difference.clone())),
             Effect::Harmful => Some(Flaw::Lost(difference.clone())),
             Effect::Inconclusive => Some(Flaw::Silent(difference.clone())),
         };
-        Seen { measures: after, data: None, flaw, fact: Some(difference) }
+        Seen { measures: after, flaw, fact: Some(difference), ..Seen::default() }
     }
-}
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Declarable for ByFlag {
     async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
         let (witness, mut preflight) = self.ask_program(request).await?;
         // A program that checks nothing stays refused.
@@ -211,17 +206,9 @@ impl Declarable for ByFlag {
         Ok((witness, preflight))
     }
 
-    fn kept(&self, _witness: &Witness) -> Result<Reading, String> {
-        Ok(Reading::default())
-    }
-
     async fn liveness(&self, member: &str, limit: Duration) -> Liveness {
         let peer = self.peers.others().into_iter().find(|(name, _)| name.as_str() == member);
         Liveness::by(peer.map(|(_, probe)| probe), limit).await
-    }
-
-    async fn copies(&self) -> Result<Option<Copies>, String> {
-        Ok(Some(self.copies.clone()))
     }
 }
 
@@ -242,97 +229,5 @@ impl Starts for ByFlag {
         } else {
             self.service.start().await
         }
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Adapter for ByFlag {
-    fn describe(&self) -> Description {
-        self.program.describe()
-    }
-
-    fn is_built_in(&self, _action: &Action) -> bool {
-        false
-    }
-
-    fn roles(&self) -> Roles<'_> {
-        let starts = (!self.starts.is_empty()).then_some::<&dyn Starts>(self);
-        Roles { starts, ..self.program.roles() }
-    }
-
-    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
-        self.program.probe(action, deadline).await
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        if action.kind != Kind::DeclareDead {
-            return self.program.prepare(action, plan, deadline).await;
-        }
-        let (witness, Preflight { preconditions, .. }) =
-            self.survivor().examine(action, Occasion::Prepare, deadline).await?;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        if action.kind != Kind::DeclareDead {
-            return self.program.preflight(action, plan, deadline).await;
-        }
-        Ok(self.survivor().examine(action, Occasion::Preflight, deadline).await?.1)
-    }
-
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind == Kind::DeclareDead {
-            return self.survivor().execute(prepared, order).await;
-        }
-        self.program.execute(prepared, order).await
-    }
-
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        if prepared.action.kind == Kind::DeclareDead {
-            return self.survivor().verify(prepared, deadline).await;
-        }
-        self.program.verify(prepared, deadline).await
-    }
-
-    fn starts_alone(&self) -> bool {
-        true
-    }
-
-    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
-        self.survivor().bytes_to_copy().await
-    }
-
-    fn copies(&self, kind: Kind) -> bool {
-        kind == Kind::DeclareDead
-    }
-
-    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.action.kind == Kind::DeclareDead {
-            return self.survivor().roll_back(prepared, order).await;
-        }
-        self.program.rollback(prepared, order).await
-    }
-
-    async fn verify_rollback(
-        &self,
-        prepared: &Prepared,
-        proposal: &ProposalId,
-        deadline: Duration,
-    ) -> MeasuredEffect {
-        if prepared.action.kind == Kind::DeclareDead {
-            return self.survivor().verify_roll_back(prepared, proposal).await;
-        }
-        self.program.verify_rollback(prepared, proposal, deadline).await
     }
 }

@@ -13,7 +13,7 @@ const FILE: Format<Pending, Refuse> = Format::new(
 );
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Pending {
+pub(crate) enum Pending {
     /// `before` may have prepared the data to start alone under this proposal, and no gate has permitted
     /// that start yet. An ordinary start could found a second cluster (*one-survivor*).
     Alone(ProposalId),
@@ -22,11 +22,11 @@ pub(super) enum Pending {
 }
 
 impl Pending {
-    pub(super) fn path(data_dir: &Path) -> PathBuf {
+    pub(crate) fn path(data_dir: &Path) -> PathBuf {
         FILE.inside(data_dir).path().to_owned()
     }
 
-    pub(super) fn read(data_dir: &Path) -> Result<Option<Self>, String> {
+    pub(crate) fn read(data_dir: &Path) -> Result<Option<Self>, String> {
         FILE.inside(data_dir).read().map_err(|why| why.to_string())
     }
 
@@ -45,11 +45,11 @@ impl Pending {
         }
     }
 
-    pub(super) fn write(&self, data_dir: &Path) -> Result<(), String> {
+    pub(crate) fn write(&self, data_dir: &Path) -> Result<(), String> {
         FILE.inside(data_dir).write(self).map_err(|why| why.to_string())
     }
 
-    pub(super) fn remove(data_dir: &Path) -> Result<(), String> {
+    pub(crate) fn remove(data_dir: &Path) -> Result<(), String> {
         FILE.inside(data_dir).remove().map_err(|why| why.to_string())
     }
 }
@@ -66,12 +66,12 @@ mod tests {
         let (folder, path) = (folder.path(), Pending::path(folder.path()));
         let files: [(&[u8], &[u8]); 2] = [
             (
-                include_bytes!("../../../tests/fixtures/system-start-alone-v1"),
-                include_bytes!("../../../tests/fixtures/state-files/system-start-alone-v2"),
+                include_bytes!("../../tests/fixtures/system-start-alone-v1"),
+                include_bytes!("../../tests/fixtures/state-files/system-start-alone-v2"),
             ),
             (
-                include_bytes!("../../../tests/fixtures/system-start-join-v1"),
-                include_bytes!("../../../tests/fixtures/state-files/system-start-join-v2"),
+                include_bytes!("../../tests/fixtures/system-start-join-v1"),
+                include_bytes!("../../tests/fixtures/state-files/system-start-join-v2"),
             ),
         ];
         for (released, frozen) in files {

@@ -1,0 +1,184 @@
+//! The adapter for `declare-dead`, which is the same for every system.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::ProposalId;
+use quorate_attest::remediation::Kind;
+
+use super::old_data::OldData;
+use super::restore::Restores;
+use super::survivor::Survivor;
+use crate::action::alone::{AloneSettings, Attempt, Depth, Occasion, StartAlone, restores};
+use crate::action::role::Roles;
+use crate::action::{
+    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PermitOffers,
+    Plan, Preflight, PrepareRefused, Prepared,
+};
+use crate::host::disk_lock::DiskLock;
+use crate::member::copies::Copies;
+use crate::member::service::Service;
+use crate::observe::lineage::Lineage;
+use crate::remediations::data::Directory;
+
+/// The time limit of one call after the examination, unless the system has its own.
+const ASK: Duration = Duration::from_secs(1);
+
+/// A system's primitives, with all that the procedure needs of the host.
+#[derive(Debug)]
+pub(crate) struct Declaration {
+    pub(crate) system: Arc<dyn StartAlone>,
+    pub(crate) settings: AloneSettings,
+    pub(crate) member: String,
+    /// Without one, the agent can only vote.
+    pub(crate) service: Option<Service>,
+    /// The main data directory. Its copies put every further directory back, too.
+    pub(crate) copies: Copies,
+    /// Held during all work on the member's files.
+    pub(crate) disk: Option<DiskLock>,
+    pub(crate) permits: PermitOffers,
+    pub(crate) lineage: Lineage,
+    pub(crate) restores: Restores,
+    /// The operator's program behind the primitives, if they are not Quorate's own.
+    pub(crate) program: Option<Arc<dyn Adapter>>,
+}
+
+impl Declaration {
+    /// Returns it as a procedure of a [`System`](crate::action::system::System).
+    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
+        Arc::new(self)
+    }
+
+    fn survivor(&self, action: &Action) -> Survivor<'_> {
+        let old = if self.settings.restored_log_bytes.is_some() && restores(action) {
+            OldData::Replaced(Directory::new(&self.copies.data_dir))
+        } else {
+            OldData::Copied(&self.copies)
+        };
+        Survivor {
+            system: &*self.system,
+            settings: &self.settings,
+            member: &self.member,
+            service: self.service.as_ref(),
+            copies: &self.copies,
+            permits: &self.permits,
+            lineage: &self.lineage,
+            restores: &self.restores,
+            old,
+            ask: self.settings.ask.unwrap_or(ASK),
+        }
+    }
+
+    fn examiner(&self, action: &Action, deadline: Duration) -> Survivor<'_> {
+        // Whatever is asked first and whatever next, all of it stays within the deadline.
+        Survivor { ask: self.settings.ask.unwrap_or(deadline / 3), ..self.survivor(action) }
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Adapter for Declaration {
+    fn describe(&self) -> Description {
+        Description::judging("declaration", &[Kind::DeclareDead], &[])
+    }
+
+    fn is_built_in(&self, _action: &Action) -> bool {
+        self.program.is_none()
+    }
+
+    fn roles(&self) -> Roles<'_> {
+        Roles { alone: Some(&self.settings), ..Roles::default() }
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        if let Some(program) = &self.program {
+            return program.probe(action, deadline).await;
+        }
+        let attempt = Attempt::new(action.clone());
+        Observation::of(&self.system.observe(&attempt, Depth::Status, deadline).await.measures)
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        Ok(self.prepare_to_execute(action, plan, deadline).await?.0)
+    }
+
+    async fn prepare_to_execute(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+        let survivor = self.examiner(action, deadline);
+        let (witness, preflight) = survivor.examine(action, Occasion::Prepare, deadline).await?;
+        let (action, plan) = (action.clone(), plan.clone());
+        let preconditions = preflight.preconditions.clone();
+        // Some systems read the kept data only for a preflight.
+        let preflight = Some(preflight).filter(|it| it.kept.is_some());
+        Ok((Prepared { action, plan, witness, preconditions }, preflight))
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        _plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(self.examiner(action, deadline).examine(action, Occasion::Preflight, deadline).await?.1)
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let survivor = self.survivor(&prepared.action);
+        let done = DiskLock::during(self.disk.as_ref(), survivor.execute(prepared, order)).await;
+        self.restores.progress.clear();
+        done
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
+        self.survivor(&prepared.action).verify(prepared, deadline).await
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        let survivor = self.survivor(&prepared.action);
+        DiskLock::during(self.disk.as_ref(), survivor.clean_up(prepared)).await;
+    }
+
+    fn starts_alone(&self) -> bool {
+        true
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::DeclareDead
+    }
+
+    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
+        self.survivor(action).bytes_to_copy().await
+    }
+
+    fn device_time(&self, _action: &Action) -> Duration {
+        self.settings.extra_time
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.restores.progress.now()
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let survivor = self.survivor(&prepared.action);
+        DiskLock::during(self.disk.as_ref(), survivor.roll_back(prepared, order)).await
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        _deadline: Duration,
+    ) -> MeasuredEffect {
+        self.survivor(&prepared.action).verify_roll_back(prepared, proposal).await
+    }
+}

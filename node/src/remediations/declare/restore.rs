@@ -1,0 +1,199 @@
+//! A declaration whose survivor starts on a backup.
+//!
+//! ```text
+//! find the backup ─► check it ─► unpack it ─► the system builds a data directory from it ─► seal that
+//! ```
+//!
+//! All of this precedes the stop, and happens beside the member's data. The declaration is an ordinary one, so its
+//! tombstones and its one permission are too.
+
+use quorate_attest::reading::weigh::BACKUP_HISTORY;
+use quorate_attest::reading::{Fork, Reading, Role};
+use tokio::time::Instant;
+
+use super::old_data::swap_of;
+use super::survivor::Survivor;
+use crate::action::alone::{Attempt, Occasion, Request, Restore, Snapshot};
+use crate::action::{Action, Measure, Preflight, PrepareRefused, Witness};
+use crate::host::disk_identity::resolved;
+use crate::member::site::Site;
+use crate::reading::ended;
+use crate::remediations::data::{
+    self, Backup, BackupError, Directory, Progress, Repository, remove_tree, with_work_folder,
+};
+use crate::remediations::table::{AdapterConfigError, Table};
+
+/// The folder, in the work folder, into which the backup is unpacked.
+const FETCHED: &str = "fetched";
+
+/// The backups on which a survivor can start.
+#[derive(Debug, Default)]
+pub(crate) struct Restores {
+    repository: Option<Repository>,
+    pub(super) progress: Progress,
+}
+
+impl Restores {
+    /// Returns those in the store of the `[adapter.data]` beside `table`.
+    pub(crate) fn beside(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+        Ok(Self { repository: data::repository_beside(site, table)?, ..Self::default() })
+    }
+
+    async fn find(&self, action: &Action) -> Result<(&Repository, Backup), PrepareRefused> {
+        let refused = |why: String| action.refuse_param("backup", why);
+        let repository = self.repository.as_ref().ok_or_else(|| {
+            refused("this agent has no backups; set [adapter.data] store and restart it".to_owned())
+        })?;
+        match repository.find(&data::required_backup(action)?).await {
+            Ok(backup) => Ok((repository, backup)),
+            Err(BackupError::Failed(why)) => Err(PrepareRefused::no_witness(why)),
+            Err(why) => Err(refused(why.to_string())),
+        }
+    }
+}
+
+fn snapshot_of(backup: &Backup) -> Snapshot {
+    Snapshot { facts: backup.manifest.facts.clone(), bytes: backup.manifest.data_bytes }
+}
+
+impl Survivor<'_> {
+    /// Takes the witness, which describes the backup, and checks the preconditions. Only a preflight reads the archive.
+    pub(super) async fn examine_restore(
+        &self,
+        directory: &Directory,
+        request: &Request<'_>,
+    ) -> Result<(Witness, Preflight), PrepareRefused> {
+        data::required_backup(request.action)?;
+        if !request.survives {
+            return self.system.examine(request).await;
+        }
+        let (repository, backup) = self.restores.find(request.action).await?;
+        let request = Request { backup: Some(snapshot_of(&backup)), ..request.clone() };
+        let (witness, mut preflight) = self.system.examine(&request).await?;
+        let is_thorough = matches!(request.occasion, Occasion::Preflight);
+        let thorough = is_thorough.then_some(&mut preflight);
+        let conditions = repository.conditions(&backup, request.action, thorough).await;
+        preflight.preconditions = [conditions, preflight.preconditions].concat();
+        (preflight.position, preflight.replaces_data) = (backup.manifest.position, true);
+        if is_thorough {
+            preflight.kept = Some(self.data_of(&backup).await);
+        }
+        let log_bytes = self.settings.restored_log_bytes.unwrap_or(0);
+        let main = resolved(&self.copies.data_dir);
+        let logs = self.system.footprint(true).await.map_err(PrepareRefused::no_witness)?.other;
+        for log in logs.iter().filter(|log| !log.starts_with(&main)) {
+            let room = Directory::new(log).room(log_bytes, &mut Preflight::default());
+            preflight.preconditions.extend(Some(room).filter(|it| !it.holds()));
+        }
+        let bytes = backup.manifest.data_bytes.saturating_mul(2).saturating_add(log_bytes);
+        let room = directory.room(bytes, &mut preflight);
+        preflight.preconditions.push(room);
+        preflight.estimate = Some(data::estimate(bytes));
+        let digest = Measure::Value(backup.digest.to_string());
+        Ok((with_work_folder(witness).with("backup", digest), preflight))
+    }
+
+    /// Builds the new data directory beside the member's.
+    pub(super) async fn stage_backup(
+        &self,
+        directory: &Directory,
+        attempt: &mut Attempt,
+        end: Instant,
+    ) -> Result<(), String> {
+        let (swap, progress) = (swap_of(directory, &attempt.witness)?, &self.restores.progress);
+        let found = self.restores.find(&attempt.action).await;
+        let (repository, backup) = found.map_err(|why| why.to_string())?;
+        let new_data = swap.new_data();
+        let failed = |error| format!("cannot write {}: {error}", new_data.display());
+        let fetched = swap.begin(FETCHED).map_err(failed)?;
+        repository.unpack(&backup, Some(&fetched), progress).await?;
+        progress.step("building the new data directory");
+        attempt.restore = Some(Restore {
+            snapshot: snapshot_of(&backup),
+            unpacked: fetched.clone(),
+            new_data: new_data.clone(),
+            others: Vec::new(),
+        });
+        self.system.stage(attempt, end.duration_since(Instant::now())).await?;
+        let others = attempt.restore.take().map(|it| it.others).unwrap_or_default();
+        let sealed = tokio::task::spawn_blocking(move || {
+            remove_tree(&fetched)?;
+            if !others.is_empty() {
+                swap.distribute(&others)?;
+            }
+            swap.seal()
+        });
+        sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)?;
+        progress.step("starting the member on the backup");
+        attempt.kept = self.data_of(&backup).await;
+        Ok(())
+    }
+
+    /// Returns the data of `backup`, as it compares with the members' data today.
+    async fn data_of(&self, backup: &Backup) -> Reading {
+        let lineage = self.lineage;
+        let mut forks = lineage.last().map(|own| own.forks).unwrap_or_default();
+        if let Ok(cluster) = lineage.agent.cluster_readings().await {
+            let notes = cluster.iter().filter_map(|(_, note)| note);
+            forks.extend(notes.flat_map(|note| note.reading.forks.clone()));
+        }
+        let mut kept =
+            since(backup.reading(), backup.manifest.decision, &forks, lineage.declared());
+        kept.role = Some(Role::Writer);
+        kept
+    }
+}
+
+/// Relates `data`, which was copied after the decision `taken`, to the declarations since. Its positions
+/// above a later survivor's are not the cluster's. If the survivor of the decision `declared` has left
+/// no fork, the data relates to nothing, so that the loss is unknown.
+fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -> Reading {
+    let later = forks.iter().filter_map(|fork| Some((ended(fork)?, fork.position)));
+    let later: Vec<_> = later.filter(|((_, number), _)| *number > taken).collect();
+    let newest = later.iter().map(|((_, number), _)| *number).max().unwrap_or(taken);
+    let own =
+        later.into_iter().filter(|((id, _), _)| data.history.as_ref().is_none_or(|it| it == id));
+    match own.min_by_key(|(_, position)| *position) {
+        _ if declared.is_some_and(|number| number > newest) => data.forks.clear(),
+        Some(((id, _), position)) if Some(position) < data.position => {
+            data.forks.push(Fork::new(id, position));
+        }
+        Some(_) | None => return data,
+    }
+    data.history = format!("{BACKUP_HISTORY}{taken}-{}", data.position.unwrap_or(0)).parse().ok();
+    data
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn data(history: Option<&str>, position: u64) -> Reading {
+        let mut reading = Reading::at(Some(position));
+        reading.history = history.map(|id| id.parse().expect("a word"));
+        reading
+    }
+
+    #[test]
+    fn a_backup_shares_only_the_revisions_that_later_survivors_kept() {
+        let forks = ["a1-before-3 60", "a1-before-7 80"].map(|it| it.parse().expect("a fork"));
+        for (id, position, taken, loss) in [
+            (Some("a1"), 100, 0, "30"),
+            (None, 100, 0, "30"),
+            (Some("a1"), 50, 0, "40"),
+            (Some("a1"), 100, 3, "10"),
+            (Some("a1"), 85, 7, "5"),
+        ] {
+            let kept = since(data(id, position), taken, &forks, Some(7));
+            assert_eq!(data(Some("a1"), 90).ahead_of(&kept).to_string(), loss, "{kept:?}");
+        }
+    }
+
+    #[test]
+    fn a_declaration_without_a_known_fork_makes_the_loss_unknown() {
+        for (declared, is_unknown) in [(None, false), (Some(3), false), (Some(4), true)] {
+            let kept = since(data(Some("a1"), 100), 3, &[], declared);
+            assert_eq!(data(Some("a1"), 90).ahead_of(&kept).has_unknown, is_unknown);
+        }
+    }
+}
