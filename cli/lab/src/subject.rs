@@ -162,13 +162,13 @@ impl Subject {
 
     /// Returns the port on which every member serves clients.
     pub(crate) fn port(&self) -> u16 {
-        let built_in = || Some(self.profile()?.template.as_ref()?.client_port());
+        let built_in = || Some(self.profile()?.template.as_ref()?.client_port);
         self.file().and_then(|file| file.port).or_else(built_in).unwrap_or(PORT_DEFAULT)
     }
 
     /// Returns whether only a primary takes writes, which a failover replaces.
     pub(crate) fn is_single_writer(&self) -> bool {
-        self.profile().and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over())
+        self.profile().and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over)
     }
 
     /// Returns whether the agents get a store for backups.

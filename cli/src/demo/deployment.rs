@@ -93,13 +93,8 @@ fn member(
         include: Some(Include {
             file: "exec.toml".to_owned(),
             text: toml::to_string(&tables)?,
-            access: String::new(),
             agent_tables: format!("\n{}", toml::to_string(&evidence)?),
-            unit: None,
-            first_start: Vec::new(),
-            setup: None,
-            certified_host: None,
-            warnings: Vec::new(),
+            ..Include::default()
         }),
     })
 }

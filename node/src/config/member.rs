@@ -56,8 +56,8 @@ impl Config {
     /// The reason why the member must not start, with the next step.
     pub fn prepare_start(&self, launch: &Launch) -> Result<(), String> {
         for system in systems::profiles() {
-            if let Some((check, data)) = system.start.as_ref().zip(system.data_dir(&self.adapter)) {
-                check.prepare(launch, &file::parent(&self.file).join(data))?;
+            if let Some((check, data)) = system.start.zip(system.data_dir(&self.adapter)) {
+                (check.prepare)(launch, &file::parent(&self.file).join(data))?;
             }
         }
         Ok(())

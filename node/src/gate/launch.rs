@@ -18,21 +18,21 @@ use crate::reading::check_disk;
 use crate::systems;
 
 /// Returns the start checks of all systems, each with whether this agent has that system's table.
-fn checks(config: &Config) -> impl Iterator<Item = (&'static dyn StartCheck, bool)> {
+fn checks(config: &Config) -> impl Iterator<Item = (StartCheck, bool)> {
     systems::profiles()
-        .filter_map(move |it| Some((it.start.as_deref()?, config.adapter.contains_key(&*it.name))))
+        .filter_map(move |it| Some((it.start?, config.adapter.contains_key(&*it.name))))
 }
 
 /// Returns whether `argument` is the system's own setting for starting alone.
-fn is_alone_setting(setting: &dyn AloneSetting, argument: &OsString) -> bool {
+fn is_alone_setting(setting: AloneSetting, argument: &OsString) -> bool {
     let name = argument.to_str().and_then(|word| word.trim_start_matches('-').split('=').next());
-    name == Some(setting.name())
+    name == Some(setting.name)
 }
 
 /// Returns the setting for starting alone of the system that the configuration or `arguments` name.
-fn named_setting(config: &Config, arguments: &[OsString]) -> Option<&'static dyn AloneSetting> {
+fn named_setting(config: &Config, arguments: &[OsString]) -> Option<AloneSetting> {
     checks(config).find_map(|(check, has_table)| {
-        let setting = check.alone_setting()?;
+        let setting = check.alone?;
         (has_table || arguments.iter().any(|it| is_alone_setting(setting, it))).then_some(setting)
     })
 }
@@ -49,7 +49,7 @@ pub fn alone_launch(
         arguments.iter().filter(|word| !system.is_some_and(|it| is_alone_setting(it, word)));
     let launch = launch.clone().with_arguments(others.cloned());
     match system {
-        Some(system) => Some(system.turn_on(launch)),
+        Some(system) => Some((system.turn_on)(launch)),
         None => (!arguments.is_empty()).then_some(Ok(launch)),
     }
 }
@@ -65,13 +65,13 @@ pub fn check_not_alone(
     arguments: &[OsString],
 ) -> Result<Option<String>, String> {
     let system = named_setting(config, arguments).or_else(|| {
-        checks(config).find_map(|(it, _)| it.alone_setting().filter(|_| it.is_started_by(launch)))
+        checks(config).find_map(|(it, _)| it.alone.filter(|_| (it.is_started_by)(launch)))
     });
     match launch.find_alone_setting(arguments, system) {
         Ok(setting) => setting.map_or(Ok(None), Err),
         // The path may be one inside a container. If it is simply wrong, the member does not start either.
         Err(unread) => {
-            let setting = system.map(AloneSetting::name).unwrap_or_default();
+            let setting = system.map(|it| it.name).unwrap_or_default();
             Ok(Some(format!("{setting} was not checked: {unread}")))
         }
     }
@@ -87,7 +87,7 @@ fn check_not_founding(config: &Config, launch: &Launch) -> Result<(), Refusal> {
     let is_restarted = config.adapter.contains_key(service_commands::TABLE);
     let known = || check_disk(&config.data_dir, &config.cluster, None).known;
     for (check, _) in checks(config) {
-        let founding = check.founding(launch, directory);
+        let founding = (check.founding)(launch, directory);
         let why = match founding.map_err(|source| Refusal::Place { source }) {
             Ok(Some(Founding::Alone)) if is_restarted || known().has_run() => {
                 "it has no data, and its start command would found a second cluster of itself alone"
@@ -124,8 +124,8 @@ pub fn join_only(config: &Config, mut launch: Launch) -> Result<Launch, Refusal>
         }
     };
     for (check, has_table) in checks(config) {
-        if has_table || check.is_started_by(&launch) {
-            launch = check.join_only(launch, directory).map_err(refusal)?;
+        if has_table || (check.is_started_by)(&launch) {
+            launch = (check.join_only)(launch, directory).map_err(refusal)?;
         }
     }
     Ok(launch)
@@ -139,7 +139,7 @@ pub fn check_unchanged_start(config: &Config, launch: &Launch) -> Result<(), Ref
     let joining = join_only(config, launch.clone())?;
     let Some(directory) = &config.gate.directory else { return Ok(()) };
     let founds = |launch: &Launch| {
-        checks(config).any(|(check, _)| matches!(check.founding(launch, directory), Ok(Some(_))))
+        checks(config).any(|(check, _)| matches!((check.founding)(launch, directory), Ok(Some(_))))
     };
     if founds(launch) && !founds(&joining) {
         let why = "its unit's command would found a cluster, and only a gate in ExecStart= can change that";

@@ -1,12 +1,11 @@
 //! The flags and the tables of `init` that all chains share.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 
-use super::{FlagError, Flags, HostPort, SystemMember, Validator, quoted, reserve};
+use super::{FlagError, Flags, HostPort, SystemMember, Validator, by_name, quoted, reserve};
 
 const FULL_NODES: &str = "--full-nodes";
 /// The longest name of an enforcer, which becomes part of a rule's name.
@@ -97,16 +96,25 @@ pub(crate) fn check_distinct(
 
 /// Formats `[adapter.nftables.members]`.
 pub(crate) fn ban_table(all: &[SystemMember]) -> String {
-    let mut table = String::from(
+    format!(
         "\n# Bans block these P2P addresses. They need `nft` and CAP_NET_ADMIN.\n\
-         [adapter.nftables.members]\n",
-    );
-    for (member, node) in nodes(all) {
-        let (name, p2p) = (quoted(member.name.as_str()), quoted(&node.p2p.to_string()));
-        // Writing to a String cannot fail.
-        let _ = writeln!(table, "{name} = {p2p}");
-    }
-    table
+         [adapter.nftables.members]\n{}",
+        by_name(nodes(all).map(|(member, node)| (member, &node.p2p)))
+    )
+}
+
+/// Formats the keys `nodes`, `tls` and `auth` of a chain's adapter. `more` gives a node's further keys.
+pub(crate) fn node_keys(
+    own: &SystemMember,
+    all: &[SystemMember],
+    more: impl Fn(&SystemMember, &Validator) -> Option<String>,
+) -> String {
+    let line = |(member, node): (&SystemMember, &Validator)| {
+        let (name, rpc) = (quoted(member.name.as_str()), quoted(&member.client_url()));
+        let (p2p, more) = (quoted(&node.p2p.to_string()), more(member, node).unwrap_or_default());
+        format!("    {{ member = {name}, rpc = {rpc}, p2p = {p2p}{more} }},\n")
+    };
+    format!("nodes = [\n{}]\n{}", nodes(all).map(line).collect::<String>(), own.access.lines())
 }
 
 /// Formats `[action]`, if the default time for verifying is too short for this chain.

@@ -13,6 +13,9 @@ pub(crate) const GATE_CONFIG: &str = "--config=agent.toml";
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
+/// The time in which a started member must answer, unless its system says otherwise.
+pub(crate) const START: Duration = Duration::from_secs(60);
+
 /// One member. Paths are on its host.
 #[derive(Debug, Clone)]
 #[allow(missing_docs, reason = "the names describe the fields")]
@@ -176,6 +179,33 @@ pub(crate) fn url(is_tls: bool, address: impl std::fmt::Display) -> String {
     format!("{}://{address}", if is_tls { "https" } else { "http" })
 }
 
+/// Formats one line `"NAME" = "VALUE"` for each of `members`.
+pub(crate) fn by_name<'a, T: ToString>(
+    members: impl IntoIterator<Item = (&'a SystemMember, T)>,
+) -> String {
+    let line = |(member, value): (&SystemMember, T)| {
+        format!("{} = {}\n", quoted(member.name.as_str()), quoted(&value.to_string()))
+    };
+    members.into_iter().map(line).collect()
+}
+
+/// Formats the keys of `[member_process]` that follow its command.
+pub(crate) fn process_keys(directory: &str, start: Duration) -> String {
+    format!(
+        "directory = {}\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\nstart_ms = {}\n",
+        quoted(directory),
+        start.as_millis()
+    )
+}
+
+/// Formats `[adapter.systemd]` for a `unit` that has the gate.
+pub(crate) fn unit_table(unit: &str) -> String {
+    format!(
+        "\n# The unit has the gate in its ExecStart=.\n[adapter.systemd]\nunit = {}\n",
+        quoted(unit)
+    )
+}
+
 impl SystemMember {
     pub(crate) fn has_generated_command(&self) -> bool {
         matches!(self.start, Start::Generated { .. })
@@ -191,7 +221,7 @@ impl SystemMember {
 
     /// Formats `[member_process]` for `command`, behind the gate unless it already is.
     pub(crate) fn process_table(&self, alone_argument: Option<&str>, command: &[String]) -> String {
-        self.process_table_within(alone_argument, command, Duration::from_secs(60))
+        self.process_table_within(alone_argument, command, START)
     }
 
     /// Formats it for a member that must answer within `start`.
@@ -210,11 +240,13 @@ impl SystemMember {
             // Writing to a String cannot fail.
             let _ = writeln!(table, "    {},", quoted(&word));
         }
-        table.push_str(
-            "]\ndirectory = \".\"\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n",
-        );
-        let _ = writeln!(table, "start_ms = {}", start.as_millis());
-        table
+        table + "]\n" + &process_keys(".", start)
+    }
+
+    /// Formats the keys `data_dir` and `forensic_dir`.
+    pub(crate) fn directory_keys(&self) -> String {
+        let (data, copies) = (quoted(&self.data_dir), quoted(&self.forensic_dir));
+        format!("data_dir = {data}\nforensic_dir = {copies}\n")
     }
 
     pub(crate) fn gate_table(&self) -> String {

@@ -1,8 +1,7 @@
 //! The profile of a guarded system: everything that the rest of Quorate may know about it.
 //!
 //! Each module of [`crate::systems`] supplies one [`Profile`]. A profile is a value that is built at
-//! run time, and its behaviour is behind two trait objects: a [`Template`] for `init`, and a
-//! `StartCheck` for the gate.
+//! run time, with a [`Template`] for `init`, and a `StartCheck` for the gate.
 
 mod address;
 pub(crate) mod chain;
@@ -23,11 +22,10 @@ pub use self::chain_recipe::{ChainRecipe, PeerFault, TestNode};
 pub use self::fence::Device;
 pub use self::flags::{FlagError, Flags};
 pub use self::member::{Access, Auth, BackupStore, Identity, Start, SystemMember, Validator};
-pub(crate) use self::member::{GATE_CONFIG, url};
+pub(crate) use self::member::{GATE_CONFIG, START, by_name, process_keys, unit_table, url};
 pub use self::member::{array, gated_command, quoted};
 pub(crate) use self::start::{AloneSetting, Founding, JoinRefused, StartCheck};
-pub(crate) use self::template::SYSTEM_FILE;
-pub(crate) use self::template::reserve;
+pub(crate) use self::template::{Configure, Needs, SYSTEM_FILE, reserve};
 pub use self::template::{Include, MAKE_CERTIFICATES, MEMBER_TLS, SETUP_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
 use crate::host::mark::MarkName;
@@ -64,7 +62,7 @@ pub struct Profile {
     /// Flags of `init` that only the systems which list them accept.
     pub flags: Cow<'static, [&'static str]>,
     /// The configuration that `init` writes for each member.
-    pub template: Option<Box<dyn Template>>,
+    pub template: Option<Template>,
     /// Set for a system that is one engine, which every agent reaches and none starts. It builds the
     /// file that all agents include, if the flags ask for one.
     pub shared_engine: Option<BuildInclude>,
@@ -89,7 +87,7 @@ pub struct Profile {
     /// The same for a chain, which has other checks.
     pub chain_test: Option<&'static ChainRecipe>,
     /// The gate's checks of a start command.
-    pub(crate) start: Option<Box<dyn StartCheck>>,
+    pub(crate) start: Option<StartCheck>,
     /// The file beside which its program refuses to start.
     pub(crate) mark: Option<MarkName>,
     /// Builds the members' replication from the table, so that a fence can ask for their roles.

@@ -1,7 +1,6 @@
 //! A system's part in the gate's checks of a start command.
 
 use std::ffi::OsString;
-use std::fmt::Debug;
 use std::io;
 use std::path::Path;
 
@@ -10,31 +9,35 @@ use quorate_attest::mutant;
 use crate::host::launch::{Launch, LaunchError};
 
 /// The reading and changing of one system's start settings.
-pub(crate) trait StartCheck: Debug + Send + Sync {
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StartCheck {
     /// Returns whether the command names this system's program.
-    fn is_started_by(&self, launch: &Launch) -> bool;
-
+    pub(crate) is_started_by: fn(&Launch) -> bool,
     /// Returns the data directory that the command would use, if it shows one.
-    fn data_directory(&self, launch: &Launch) -> Option<String>;
+    pub(crate) data_directory: fn(&Launch) -> Option<String>,
+    pub(crate) alone: Option<AloneSetting>,
+    /// Returns the start of a readmitted member on this directory, which must not found a cluster.
+    pub(crate) join_only: fn(Launch, &Path) -> Result<Launch, JoinRefused>,
+    /// Returns the cluster that a start on this directory would found for lack of data, if it would.
+    pub(crate) founding: fn(&Launch, &Path) -> io::Result<Option<Founding>>,
+    /// Does the work on the data directory that must precede a start which the gate has allowed.
+    pub(crate) prepare: fn(&Launch, &Path) -> Result<(), String>,
+}
 
-    /// Returns the setting that starts a member as a single-node cluster, if the system has one.
-    fn alone_setting(&self) -> Option<&dyn AloneSetting> {
-        None
-    }
-
-    /// Returns the start of a readmitted member on `directory`, which must not found a cluster.
-    fn join_only(&self, launch: Launch, _directory: &Path) -> Result<Launch, JoinRefused> {
-        Ok(launch)
-    }
-
-    /// Returns the cluster that a start on `directory` would found for lack of data, if it would.
-    fn founding(&self, _launch: &Launch, _directory: &Path) -> io::Result<Option<Founding>> {
-        Ok(None)
-    }
-
-    /// Does the work on the directory `data` that must precede a start which the gate has allowed.
-    fn prepare(&self, _launch: &Launch, _data: &Path) -> Result<(), String> {
-        Ok(())
+impl StartCheck {
+    /// Describes a system whose start command never founds a cluster.
+    pub(crate) fn new(
+        is_started_by: fn(&Launch) -> bool,
+        data_directory: fn(&Launch) -> Option<String>,
+    ) -> Self {
+        Self {
+            is_started_by,
+            data_directory,
+            alone: None,
+            join_only: |launch, _| Ok(launch),
+            founding: |_, _| Ok(None),
+            prepare: |_, _| Ok(()),
+        }
     }
 }
 
@@ -48,13 +51,12 @@ pub(crate) enum Founding {
 }
 
 /// A setting that starts a member as a single-node cluster.
-pub(crate) trait AloneSetting {
-    fn name(&self) -> &str;
-
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct AloneSetting {
+    pub(crate) name: &'static str,
     /// Returns the place where it is turned on, if it is.
-    fn find(&self, launch: &Launch) -> Result<Option<String>, LaunchError>;
-
-    fn turn_on(&self, launch: Launch) -> Result<Launch, LaunchError>;
+    pub(crate) find: fn(&Launch) -> Result<Option<String>, LaunchError>,
+    pub(crate) turn_on: fn(Launch) -> Result<Launch, LaunchError>,
 }
 
 /// The reason why a readmitted member may not start.
@@ -71,14 +73,14 @@ impl Launch {
     pub(crate) fn find_alone_setting(
         &self,
         arguments: &[OsString],
-        system: Option<&dyn AloneSetting>,
+        system: Option<AloneSetting>,
     ) -> Result<Option<String>, LaunchError> {
         if mutant::is("gate-trusts-the-command") {
             return Ok(None);
         }
         match self.contains_option(arguments) {
             Some(option) => Ok(Some(format!("{option} in the command"))),
-            None => system.map_or(Ok(None), |system| system.find(self)),
+            None => system.map_or(Ok(None), |system| (system.find)(self)),
         }
     }
 }

@@ -1,12 +1,14 @@
 //! The configuration that `init` derives from its flags for each member of a known system.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate_attest::id::MemberId;
 
-use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, chain, fence, member};
+use super::{FlagError, Flags, HostPort, Start, SystemMember, chain, fence, member};
 
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = quorate_proto::planner::SETUP_FILE;
@@ -18,33 +20,32 @@ pub const MAKE_CERTIFICATES: &str = "--make-certificates";
 pub(crate) const SYSTEM_FILE: &str = "system-file.toml";
 
 /// One system's part of that configuration.
-pub trait Template: Debug + Send + Sync {
-    /// Returns the port on which a member serves clients by default.
-    fn client_port(&self) -> u16;
+#[derive(Debug, Clone)]
+pub struct Template {
+    /// The port on which a member serves clients by default.
+    pub client_port: u16,
+    /// The probe of the member at `{address}`. With TLS, `{s}` is an `s`.
+    pub(crate) probe: Cow<'static, str>,
+    /// Whether a member starts behind the gate.
+    pub has_gate: bool,
+    /// Whether the cluster fails over, which needs a fence and a short grace period.
+    pub fails_over: bool,
+    pub(crate) needs: Needs,
+    pub(crate) system: Arc<dyn Configure>,
+}
 
-    /// Returns the probe of the member at `address`.
-    fn probe(&self, address: &str, is_tls: bool) -> String;
+/// The flag without which the agents get no adapter.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Needs {
+    Nothing,
+    /// `--data-dir`, if `--command` is given.
+    DataDir,
+    /// This flag, and what is lacking without it.
+    Flag(&'static str, &'static str),
+}
 
-    /// Returns whether a member starts behind the gate.
-    fn has_gate(&self) -> bool {
-        true
-    }
-
-    /// Returns whether the cluster fails over, which needs a fence and a short grace period.
-    fn fails_over(&self) -> bool {
-        false
-    }
-
-    /// Explains why the flags are too few for an adapter, if they are.
-    fn missing(&self, adapter: &str, flags: &Flags, has_command: bool) -> Option<String> {
-        (has_command && !flags.has("--data-dir")).then(|| {
-            format!(
-                "with --command and without --data-dir the agents get no [gate] and no \
-                 [adapter.{adapter}], and cannot recover a dead cluster"
-            )
-        })
-    }
-
+/// The part of a [`Template`] that depends on the flags.
+pub(crate) trait Configure: Debug + Send + Sync {
     /// Checks the flags, and adds what only this system knows of `members`. The addresses in `taken`
     /// are those of members and coordinators.
     fn complete(
@@ -56,17 +57,6 @@ pub trait Template: Debug + Send + Sync {
 
     /// Adds this system's tables for the agent of `own`.
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], flags: &Flags);
-
-    /// Returns further lines for the table `[adapter.data]` of `own`.
-    fn backup_settings(&self, _own: &SystemMember, _all: &[SystemMember]) -> String {
-        String::new()
-    }
-
-    /// Returns the text of [`SYSTEM_FILE`], if a file describes the system. That takes the place of the
-    /// included file, and the tables go into `agent.toml`.
-    fn system_file(&self) -> Option<&str> {
-        None
-    }
 }
 
 /// The guarded system's part of one agent's configuration.
@@ -76,6 +66,10 @@ pub struct Include {
     pub file: String,
     /// Its contents.
     pub text: String,
+    /// The member's probe.
+    pub probe: String,
+    /// Further lines for the table `[adapter.data]` of its backups.
+    pub backup_settings: String,
     /// The `tls` and `auth` lines for `[probe]`.
     pub access: String,
     /// Tables for `agent.toml` itself, which the included file may not hold.
@@ -100,8 +94,47 @@ impl Include {
     }
 }
 
-impl dyn Template {
-    /// Validates the flags, and returns each member's probe and file. A member is given as its name,
+impl Template {
+    /// Describes a system whose members start behind the gate, and do not fail over.
+    pub(crate) fn new(
+        client_port: u16,
+        probe: impl Into<Cow<'static, str>>,
+        system: impl Configure + 'static,
+    ) -> Self {
+        let (probe, system) = (probe.into(), Arc::new(system));
+        Self {
+            client_port,
+            probe,
+            has_gate: true,
+            fails_over: false,
+            needs: Needs::DataDir,
+            system,
+        }
+    }
+
+    /// Returns the probe of the member at `address`.
+    #[must_use]
+    pub fn probe(&self, address: &str, is_tls: bool) -> String {
+        self.probe.replace("{s}", if is_tls { "s" } else { "" }).replace("{address}", address)
+    }
+
+    /// Explains why the flags are too few for an adapter, if they are.
+    #[must_use]
+    pub fn missing(&self, adapter: &str, flags: &Flags, has_command: bool) -> Option<String> {
+        let (lacking, harm) = match self.needs {
+            Needs::DataDir if has_command && !flags.has("--data-dir") => (
+                "with --command and without --data-dir the agents get no [gate] and".to_owned(),
+                "cannot recover a dead cluster",
+            ),
+            Needs::Flag(flag, harm) if !flags.has(flag) => {
+                (format!("without {flag} the agents get"), harm)
+            }
+            Needs::Nothing | Needs::DataDir | Needs::Flag(..) => return None,
+        };
+        Some(format!("{lacking} no [adapter.{adapter}], and {harm}"))
+    }
+
+    /// Validates the flags, and returns each member's file. A member is given as its name,
     /// its client address and the words of `--command`. The addresses in `taken` are the coordinators'.
     pub fn configure(
         &self,
@@ -109,7 +142,7 @@ impl dyn Template {
         flags: &Flags,
         members: &[(&MemberId, &str, &[String])],
         mut taken: BTreeSet<HostPort>,
-    ) -> Result<Vec<(String, Include)>, FlagError> {
+    ) -> Result<Vec<Include>, FlagError> {
         let is_service = |unit: &String| unit.ends_with(".service") && !unit.contains(['/', ' ']);
         if let Some(unit) = flags.get("--unit").filter(|unit| !is_service(unit)) {
             return Err(FlagError::new(format!(
@@ -124,21 +157,16 @@ impl dyn Template {
             all.push(member::resolve(flags, name, client, command)?);
         }
         chain::check_full_nodes(flags, &all)?;
-        self.complete(flags, &mut all, taken)?;
-        if self.has_gate() {
+        self.system.complete(flags, &mut all, taken)?;
+        if self.has_gate {
             check_directories(flags, &all)?;
         }
         fence::complete(flags, &mut all)?;
-        let configure = |own: &SystemMember| {
-            let probe = self.probe(&own.client.to_string(), own.is_tls());
-            let probe = probe.replace("{member}", own.name.as_str());
-            (probe, self.include(adapter, own, &all, flags))
-        };
-        Ok(all.iter().map(configure).collect())
+        Ok(all.iter().map(|own| self.include(adapter, own, &all, flags)).collect())
     }
 
     /// Builds the file that the agent of `own` includes.
-    pub(crate) fn include(
+    fn include(
         &self,
         adapter: &str,
         own: &SystemMember,
@@ -150,6 +178,7 @@ impl dyn Template {
             text: "# The guarded member. agent.toml includes this file, and a table of the same name\n\
                    # there replaces the one here. Relative paths start in this folder.\n"
                 .to_owned(),
+            probe: self.probe(&own.client.to_string(), own.is_tls()),
             access: own.access.lines(),
             unit: match &own.start {
                 Start::Unit(unit) => Some(unit.clone()),
@@ -157,15 +186,13 @@ impl dyn Template {
             },
             warnings: own.warnings.clone(), ..Include::default()
         };
-        self.write(&mut file, own, all, flags);
-        let backups = own.backups.as_ref().map(BackupStore::table);
-        file.text.extend(backups.map(|table| table + &self.backup_settings(own, all)));
-        if self.fails_over() || own.device.is_some() {
-            file.text.push_str(&fence::table(own, all));
-        }
-        if let Some(text) = self.system_file() {
-            SYSTEM_FILE.clone_into(&mut file.file);
-            file.agent_tables += &std::mem::replace(&mut file.text, text.to_owned());
+        self.system.write(&mut file, own, all, flags);
+        // A system file takes the place of the included file, so the tables go into `agent.toml`.
+        let tables =
+            if file.included().is_some() { &mut file.text } else { &mut file.agent_tables };
+        tables.extend(own.backups.as_ref().map(|store| store.table() + &file.backup_settings));
+        if self.fails_over || own.device.is_some() {
+            tables.push_str(&fence::table(own, all));
         }
         file
     }

@@ -47,8 +47,8 @@ impl Launch {
         if self.container().is_some() {
             return None;
         }
-        let mut checks = super::profiles().filter_map(|profile| profile.start.as_deref());
-        let named = checks.find(|check| check.is_started_by(self))?.data_directory(self);
+        let mut checks = super::profiles().filter_map(|profile| profile.start);
+        let named = (checks.find(|check| (check.is_started_by)(self))?.data_directory)(self);
         // A shell may expand variables and change its working directory.
         let is_literal = |path: &String| path.starts_with('/') && !path.contains(['$', '`']);
         named.filter(|path| self.script_at().is_none() || is_literal(path)).map(PathBuf::from)

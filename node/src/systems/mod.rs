@@ -53,7 +53,7 @@ pub fn is_independent(adapter: &str) -> bool {
 
 /// Returns whether `launch` starts a system whose members hold data that their gate protects.
 pub fn is_gated_system(launch: &Launch) -> bool {
-    profiles().filter_map(|it| it.start.as_deref()).any(|check| check.is_started_by(launch))
+    profiles().filter_map(|it| it.start).any(|check| (check.is_started_by)(launch))
 }
 
 /// Returns how the named adapter recovers a dead cluster, if its profile says so.

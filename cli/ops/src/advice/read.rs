@@ -125,7 +125,7 @@ pub fn system(adapter: &str) -> System {
         keeps_old_data: adapter == systems::system_file::NAME,
         reads_on_request: adapter == systems::system_file::NAME,
         relists: adapter == systems::system_file::NAME,
-        fails_over: profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over()),
+        fails_over: profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over),
         is_chain: profile.is_some_and(|profile| profile.is_chain),
         start_advice: profile.and_then(|profile| profile.start_advice),
     }

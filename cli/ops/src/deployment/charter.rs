@@ -171,7 +171,7 @@ pub(crate) fn first(
     charter.set_independent(systems::is_independent);
     let template =
         systems::profile(deployment.adapter.as_str()).and_then(|it| it.template.as_ref());
-    if template.is_some_and(|template| template.fails_over()) {
+    if template.is_some_and(|template| template.fails_over) {
         allow_prompt_failover(&mut charter, &deployment.cluster)?;
     }
     for (id, member) in &deployment.shared_hosts {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
-use std::sync::Arc;
 
 use quorate_attest::id::{AdapterName, MemberId};
 use quorate_node::adapters::unknown_adapter;
@@ -64,7 +63,7 @@ pub struct ClusterOptions {
     /// The flags that describe the guarded system.
     pub flags: Flags,
     /// The template of a system file, which takes the place of a built-in system's.
-    pub system_file: Option<Arc<dyn Template>>,
+    pub system_file: Option<Template>,
 }
 
 impl ClusterOptions {
@@ -78,8 +77,8 @@ impl ClusterOptions {
         systems::profile(self.adapter.as_str())
     }
 
-    fn template(&self) -> Option<&(dyn Template + 'static)> {
-        self.system_file.as_deref().or_else(|| self.profile()?.template.as_deref())
+    fn template(&self) -> Option<&Template> {
+        self.system_file.as_ref().or_else(|| self.profile()?.template.as_ref())
     }
 
     /// Explains why the agents of a known system get no gate and no adapter, if that is so.
@@ -89,7 +88,7 @@ impl ClusterOptions {
 
     /// Returns whether the members will start behind the gate.
     pub fn has_gate(&self) -> bool {
-        self.template().is_some_and(Template::has_gate) && self.missing().is_none()
+        self.template().is_some_and(|it| it.has_gate) && self.missing().is_none()
             || self.gates_plain_command()
     }
 
@@ -97,7 +96,7 @@ impl ClusterOptions {
     fn gates_plain_command(&self) -> bool {
         let Some(command) = &self.command else { return false };
         if let Some(template) = self.template() {
-            return template.has_gate() && self.missing().is_some();
+            return template.has_gate && self.missing().is_some();
         }
         let urls = self.members.iter().filter_map(|member| member.url.as_ref());
         let schemes = urls.chain(&self.probe).filter_map(|url| Some(url.split_once("://")?.0));
@@ -116,7 +115,7 @@ impl ClusterOptions {
             return Err(Failure::usage(format!("--adapter {} needs a system file", self.adapter))
                 .help("give --system FILE instead"));
         }
-        let port = self.template().map_or(80, Template::client_port);
+        let port = self.template().map_or(80, |it| it.client_port);
         if let Some(NamedMember { name, .. }) =
             self.members.iter().find(|it| port == 0 && it.address.is_none())
         {
@@ -151,11 +150,11 @@ impl ClusterOptions {
                     coordinators.iter().flat_map(|it| [it.at(it.client_port), it.at(it.peer_port)]);
                 let adapter = self.adapter.as_str();
                 let all = template.configure(adapter, &self.flags, &given, taken.collect())?;
-                for (member, (probe, include)) in members.iter_mut().zip(all) {
-                    member.include = Some(include);
+                for (member, include) in members.iter_mut().zip(all) {
                     if self.probe.is_empty() {
-                        member.probe = probe;
+                        member.probe.clone_from(&include.probe);
                     }
+                    member.include = Some(include);
                 }
             }
             _ if self.gates_plain_command()

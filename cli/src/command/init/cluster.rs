@@ -79,7 +79,7 @@ impl ClusterArgs {
         options.command.clone_from(&self.command);
         options.playbooks.clone_from(&self.playbooks);
         options.flags = Flags::new(&serde_json::json!(self.system));
-        options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster).into());
+        options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster));
         options
     }
 }

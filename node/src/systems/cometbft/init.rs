@@ -3,7 +3,6 @@
 //! Settings that no flag gives are read from the nodes' home folders, where those exist on this host.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 
@@ -14,37 +13,25 @@ use super::evidence;
 use super::profile::NAME;
 use super::settings::Settings;
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, array, chain,
-    quoted, shipped,
+    Configure, FlagError, Flags, HostPort, Include, Needs, START, Start, SystemMember, Template,
+    Validator, array, chain, process_keys, quoted, shipped,
 };
 
 pub(super) const HOME: &str = "--cometbft-home";
 pub(super) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml");
 const RPC_PORT: u16 = 26657;
 
+pub(super) fn template() -> Template {
+    // `/health` reads nothing, so it answers even if the node's stores hang.
+    let template = Template::new(RPC_PORT, "http{s}://{address}/status", Init);
+    let needs = Needs::Flag(HOME, "can neither read the chain nor ban a validator");
+    Template { has_gate: false, needs, ..template }
+}
+
 #[derive(Debug)]
-pub(super) struct Init;
+struct Init;
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        RPC_PORT
-    }
-
-    fn probe(&self, address: &str, is_tls: bool) -> String {
-        // `/health` reads nothing, so it answers even if the node's stores hang.
-        format!("http{}://{address}/status", if is_tls { "s" } else { "" })
-    }
-
-    fn has_gate(&self) -> bool {
-        false
-    }
-
-    fn missing(&self, _: &str, flags: &Flags, _: bool) -> Option<String> {
-        let why = "without --cometbft-home the agents get no [adapter.cometbft], and can neither \
-                   read the chain nor ban a validator";
-        (!flags.has(HOME)).then(|| why.to_owned())
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -73,18 +60,12 @@ impl Template for Init {
 
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
         let Some(Validator { config: home, .. }) = own.validator.as_ref() else { return };
-        file.text.push_str(&start_table(own, home));
-        // Writing to a String cannot fail.
-        let _ = write!(file.text, "\n[adapter.{NAME}]\nhome = {}\nnodes = [\n", quoted(home));
-        for (member, Validator { p2p, key, .. }) in chain::nodes(all) {
-            let (name, rpc) = (quoted(member.name.as_str()), quoted(&member.client_url()));
-            let p2p = quoted(&p2p.to_string());
-            let key =
-                key.as_ref().map(|key| format!(", key = {}", quoted(key))).unwrap_or_default();
-            let _ =
-                writeln!(file.text, "    {{ member = {name}, rpc = {rpc}, p2p = {p2p}{key} }},");
-        }
-        let _ = write!(file.text, "]\n{}{}", own.access.lines(), chain::ban_table(all));
+        let key = |_: &SystemMember, node: &Validator| {
+            node.key.as_ref().map(|key| format!(", key = {}", quoted(key)))
+        };
+        file.text += &start_table(own, home);
+        file.text += &format!("\n[adapter.{NAME}]\nhome = {}\n", quoted(home));
+        file.text += &(chain::node_keys(own, all, key) + &chain::ban_table(all));
         file.agent_tables = chain::action_table(own) + &chain::evidence_table(NAME, own, all);
     }
 }
@@ -98,11 +79,9 @@ fn start_table(own: &SystemMember, home: &str) -> String {
         Start::Generated { .. } => [NAME, "start", "--home", home].map(str::to_owned).to_vec(),
     };
     format!(
-        "\n# The start command; it runs without a shell.\n[member_process]\ncommand = {}\n\
-         directory = {}\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n\
-         start_ms = 60000\n",
+        "\n# The start command; it runs without a shell.\n[member_process]\ncommand = {}\n{}",
         array(command),
-        quoted(home),
+        process_keys(home, START),
     )
 }
 

@@ -13,7 +13,7 @@ pub(crate) fn profile() -> Profile {
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec![init::HOME, "--unit"].into(),
-        template: Some(Box::new(init::Init)),
+        template: Some(init::template()),
         evidence: Some(evidence::extract),
         ..Profile::default()
     }

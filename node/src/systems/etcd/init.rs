@@ -1,12 +1,11 @@
 //! The configuration that `init` writes for an agent beside an etcd member.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use super::container::Runner;
 use crate::profile::{
-    FlagError, Flags, HostPort, Identity, Include, MAKE_CERTIFICATES, MEMBER_TLS, Start,
-    SystemMember, Template, quoted, reserve, shipped, url,
+    Configure, FlagError, Flags, HostPort, Identity, Include, MAKE_CERTIFICATES, MEMBER_TLS, Start,
+    SystemMember, Template, by_name, quoted, reserve, shipped, unit_table, url,
 };
 
 pub(crate) const PORT: u16 = 2379;
@@ -17,18 +16,14 @@ const OPEN: &str = "etcd asks for no certificate at the addresses in --members, 
                     reaches them can read and write its data; unless a firewall prevents that, run \
                     this command again with --make-certificates";
 
+pub(super) fn template() -> Template {
+    Template::new(PORT, "etcd{s}://{address}", Init)
+}
+
 #[derive(Debug)]
-pub(crate) struct Init;
+struct Init;
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        PORT
-    }
-
-    fn probe(&self, address: &str, is_tls: bool) -> String {
-        format!("etcd{}://{address}", if is_tls { "s" } else { "" })
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -133,29 +128,20 @@ fn start_table(own: &SystemMember, all: &[SystemMember]) -> String {
             own.process_table(Some(ALONE), &command(own, server.as_ref(), all))
         }
         Start::Command(command) => own.process_table(Some(ALONE), command),
-        Start::Unit(unit) => format!(
-            "\n# The unit has the gate in its ExecStart=.\n[adapter.systemd]\nunit = {}\n",
-            quoted(unit)
-        ),
+        Start::Unit(unit) => unit_table(unit),
     }
 }
 
 fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
-    let mut file = own.gate_table();
-    // Writing to a String cannot fail.
-    let _ = write!(
-        file,
-        "\n[adapter.etcd]\nurl = {}\ndata_dir = {}\nforensic_dir = {}\n{}",
+    let peers = all.iter().filter(|peer| peer.name != own.name);
+    format!(
+        "{}\n[adapter.etcd]\nurl = {}\n{}{}\n[adapter.etcd.peers]\n{}",
+        own.gate_table(),
         quoted(&own.client_url()),
-        quoted(&own.data_dir),
-        quoted(&own.forensic_dir),
+        own.directory_keys(),
         own.access.lines(),
-    );
-    file.push_str("\n[adapter.etcd.peers]\n");
-    for peer in all.iter().filter(|peer| peer.name != own.name) {
-        let _ = writeln!(file, "{} = {}", quoted(peer.name.as_str()), quoted(&peer.client_url()));
-    }
-    file
+        by_name(peers.map(|peer| (peer, peer.client_url()))),
+    )
 }
 
 fn peer_url(member: &SystemMember) -> Option<String> {

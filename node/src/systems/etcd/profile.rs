@@ -8,9 +8,7 @@ use std::path::{Path, PathBuf};
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::{act, init, join_only, raise};
 use crate::host::launch::{Launch, LaunchError};
-use crate::profile::{
-    AloneSetting, Bump, Declaration, Founding, JoinRefused, Profile, StartCheck, TestRecipe,
-};
+use crate::profile::{AloneSetting, Bump, Declaration, Profile, StartCheck, TestRecipe};
 
 const TEST_CLIENT: &str = "env $(cat etcdctl.env 2>/dev/null) etcdctl --endpoints {address}";
 
@@ -30,7 +28,7 @@ pub(crate) fn profile() -> Profile {
             "--backup-store",
         ]
         .into(),
-        template: Some(Box::new(init::Init)),
+        template: Some(init::template()),
         declaration: Some(Declaration {
             method: FORCE_NEW_CLUSTER.into(),
             backup_method: Some("restore".into()),
@@ -45,7 +43,14 @@ pub(crate) fn profile() -> Profile {
             stop_signal: "TERM",
             commands: include_str!("test.toml").replace("@etcdctl", TEST_CLIENT),
         }),
-        start: Some(Box::new(Check)),
+        start: Some(StartCheck {
+            is_started_by: |launch| launch.etcd_program().is_some(),
+            data_directory,
+            alone: Some(ALONE),
+            join_only: join_only::check,
+            founding: join_only::founding,
+            prepare: raise_revision,
+        }),
         mark: Some(super::mark::MARK),
         data_key: Some("data_dir".into()),
         forensic_key: Some("forensic_dir".into()),
@@ -53,63 +58,34 @@ pub(crate) fn profile() -> Profile {
     }
 }
 
-#[derive(Debug)]
-struct Check;
+const ALONE: AloneSetting = AloneSetting {
+    name: FORCE_NEW_CLUSTER,
+    find: Launch::etcd_forces_new_cluster,
+    turn_on: |launch| launch.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")]),
+};
 
-impl StartCheck for Check {
-    fn is_started_by(&self, launch: &Launch) -> bool {
-        launch.etcd_program().is_some()
-    }
-
-    fn data_directory(&self, launch: &Launch) -> Option<String> {
-        let program = &*launch.etcd_program()?;
-        let settings = EtcdSettings::read(launch).ok()?;
-        // A script or wrapper may add the setting, and the word may be a user's name.
-        let is_script = |path: PathBuf| {
-            let mut start = [0; 2];
-            File::open(path).and_then(|mut it| it.read_exact(&mut start)).is_ok() && start == *b"#!"
-        };
-        let may_be_added =
-            launch.program() != Some(program) || launch.find(program).is_some_and(is_script);
-        let default = || format!("{}.etcd", settings.get("name").as_deref().unwrap_or("default"));
-        settings.get("data-dir").or_else(|| (!may_be_added).then(default))
-    }
-
-    fn alone_setting(&self) -> Option<&dyn AloneSetting> {
-        Some(self)
-    }
-
-    fn join_only(&self, launch: Launch, directory: &Path) -> Result<Launch, JoinRefused> {
-        join_only::check(launch, directory)
-    }
-
-    fn founding(&self, launch: &Launch, directory: &Path) -> std::io::Result<Option<Founding>> {
-        join_only::founding(launch, directory)
-    }
-
-    fn prepare(&self, launch: &Launch, data: &Path) -> Result<(), String> {
-        raise::before_start(launch, data).map_err(|why| {
-            format!(
-                "cannot raise etcd's revision in {}: {why}; remove the cause that the member's log \
-                 names, and follow `quorate status`",
-                data.display()
-            )
-        })
-    }
+fn data_directory(launch: &Launch) -> Option<String> {
+    let program = &*launch.etcd_program()?;
+    let settings = EtcdSettings::read(launch).ok()?;
+    // A script or wrapper may add the setting, and the word may be a user's name.
+    let is_script = |path: PathBuf| {
+        let mut start = [0; 2];
+        File::open(path).and_then(|mut it| it.read_exact(&mut start)).is_ok() && start == *b"#!"
+    };
+    let may_be_added =
+        launch.program() != Some(program) || launch.find(program).is_some_and(is_script);
+    let default = || format!("{}.etcd", settings.get("name").as_deref().unwrap_or("default"));
+    settings.get("data-dir").or_else(|| (!may_be_added).then(default))
 }
 
-impl AloneSetting for Check {
-    fn name(&self) -> &str {
-        FORCE_NEW_CLUSTER
-    }
-
-    fn find(&self, launch: &Launch) -> Result<Option<String>, LaunchError> {
-        launch.etcd_forces_new_cluster()
-    }
-
-    fn turn_on(&self, launch: Launch) -> Result<Launch, LaunchError> {
-        launch.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")])
-    }
+fn raise_revision(launch: &Launch, data: &Path) -> Result<(), String> {
+    raise::before_start(launch, data).map_err(|why| {
+        format!(
+            "cannot raise etcd's revision in {}: {why}; remove the cause that the member's log \
+             names, and follow `quorate status`",
+            data.display()
+        )
+    })
 }
 
 impl Launch {
@@ -120,7 +96,7 @@ impl Launch {
         alone_arguments: &[OsString],
         is_etcd: bool,
     ) -> Result<Option<String>, LaunchError> {
-        let is_etcd = is_etcd || Check.is_started_by(self);
-        self.find_alone_setting(alone_arguments, is_etcd.then_some(&Check as &dyn AloneSetting))
+        let is_etcd = is_etcd || self.etcd_program().is_some();
+        self.find_alone_setting(alone_arguments, is_etcd.then_some(ALONE))
     }
 }

@@ -4,25 +4,21 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, quoted, shipped,
+    Configure, FlagError, Flags, HostPort, Include, Start, SystemMember, Template, quoted, shipped,
 };
 
 pub(crate) const PORT: u16 = 50051;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] =
     shipped!("s14-quorum-lost.toml", "s19-vault-diverged.toml");
 
+pub(super) fn template() -> Template {
+    Template::new(PORT, "inferadb{s}://{address}", Init)
+}
+
 #[derive(Debug)]
-pub(crate) struct Init;
+struct Init;
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        PORT
-    }
-
-    fn probe(&self, address: &str, is_tls: bool) -> String {
-        format!("inferadb{}://{address}", if is_tls { "s" } else { "" })
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -80,11 +76,10 @@ fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
     if let Some((organization, vault)) = own.scratch_vault {
         let _ = write!(
             file,
-            "\n[adapter.inferadb-ledger.declare]\ndata_dir = {}\nforensic_dir = {}\n\
+            "\n[adapter.inferadb-ledger.declare]\n{}\
              scratch = {{ organization = {organization}, vault = {vault} }}\n\
              recovers_vaults = true\n",
-            quoted(&own.data_dir),
-            quoted(&own.forensic_dir),
+            own.directory_keys(),
         );
     }
     file.push_str("\n# Empties a diverged replica, and keeps its files.\n");

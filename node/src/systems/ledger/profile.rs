@@ -15,7 +15,7 @@ pub(crate) fn profile() -> Profile {
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--scratch-vault"].into(),
-        template: Some(Box::new(init::Init)),
+        template: Some(init::template()),
         start_advice: Some(
             "If the cluster has never run, run the `quorate agent start-member` commands that \
              `quorate init` printed: the first has `--single`, and the other nodes then wait to be \

@@ -1,39 +1,26 @@
 //! The configuration that `init` writes for an agent beside a Neo node.
 
 use std::collections::BTreeSet;
-use std::fmt::Write as _;
 
 use super::validators;
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, Start, SystemMember, Template, Validator, array, chain,
-    quoted, shipped,
+    Configure, FlagError, Flags, HostPort, Include, Needs, START, Start, SystemMember, Template,
+    Validator, array, chain, process_keys, quoted, shipped,
 };
 
 pub(crate) const PORT: u16 = 10332;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml", "view-change.toml");
 
+pub(super) fn template() -> Template {
+    let template = Template::new(PORT, "jsonrpc{s}://{address}/#getblockcount", Init);
+    let needs = Needs::Flag("--neo-config", "can neither force a view change nor ban a validator");
+    Template { has_gate: false, needs, ..template }
+}
+
 #[derive(Debug)]
-pub(crate) struct Init;
+struct Init;
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        PORT
-    }
-
-    fn probe(&self, address: &str, is_tls: bool) -> String {
-        format!("jsonrpc{}://{address}/#getblockcount", if is_tls { "s" } else { "" })
-    }
-
-    fn has_gate(&self) -> bool {
-        false
-    }
-
-    fn missing(&self, _: &str, flags: &Flags, _: bool) -> Option<String> {
-        let why = "without --neo-config the agents get no [adapter.neo], and can neither force a \
-                   view change nor ban a validator";
-        (!flags.has("--neo-config")).then(|| why.to_owned())
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -85,25 +72,20 @@ fn tables(own: &SystemMember, config: &str, all: &[SystemMember], flags: &Flags)
             array(generated.iter().copied().chain([config]))
         }
     };
-    let mut file = format!(
+    let role = |member: &SystemMember, _: &Validator| {
+        flags.is_full_node(&member.name).then(|| ", validator = false".to_owned())
+    };
+    format!(
         "\n# The start command; it runs without a shell. Relative paths in {program}'s configuration\n\
          # start in `directory`.{note}\n\
-         [member_process]\ncommand = {command}\ndirectory = {}\npid_file = \"data/member.pid\"\n\
-         log_file = \"data/member.log\"\nstart_ms = 60000\n\n\
+         [member_process]\ncommand = {command}\n{}\n\
          [adapter.neo]\nprogram = \"{program}\"\nconfig_file = {}\n\
          # A view change kills the node. Write \"manager\" if a service manager then starts it.\n\
          restart_by = \"agent\"\n\
          # In the chain's order of validators, which matters unless [evidence] lists their keys.\n\
-         nodes = [\n",
-        quoted(&own.data_dir),
+         {}",
+        process_keys(&own.data_dir, START),
         quoted(config),
-    );
-    for (member, node) in chain::nodes(all) {
-        let (name, rpc) = (quoted(member.name.as_str()), quoted(&member.client_url()));
-        let p2p = quoted(&node.p2p.to_string());
-        let role = if flags.is_full_node(&member.name) { ", validator = false" } else { "" };
-        // Writing to a String cannot fail.
-        let _ = writeln!(file, "    {{ member = {name}, rpc = {rpc}, p2p = {p2p}{role} }},");
-    }
-    file + "]\n" + &own.access.lines()
+        chain::node_keys(own, all, role),
+    )
 }

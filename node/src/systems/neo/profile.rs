@@ -11,7 +11,7 @@ pub(crate) fn profile() -> Profile {
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--neo-config"].into(),
-        template: Some(Box::new(init::Init)),
+        template: Some(init::template()),
         chain_test: Some(&super::lab::RECIPE),
         ..Profile::default()
     }

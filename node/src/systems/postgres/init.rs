@@ -10,8 +10,8 @@ use quorate_attest::shell;
 use super::admission;
 use super::synchronous::SynchronousSet;
 use crate::profile::{
-    Auth, FlagError, Flags, HostPort, Include, Start, SystemMember, Template, TestRecipe, quoted,
-    shipped,
+    Auth, Configure, FlagError, Flags, HostPort, Include, Start, SystemMember, Template,
+    TestRecipe, by_name, quoted, shipped,
 };
 
 pub(crate) const PORT: u16 = 5432;
@@ -23,22 +23,14 @@ pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(
     "s21-activate-standby-region.toml"
 );
 
+pub(super) fn template() -> Template {
+    Template { fails_over: true, ..Template::new(PORT, "postgres://{address}", Init) }
+}
+
 #[derive(Debug)]
-pub(crate) struct Init;
+struct Init;
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        PORT
-    }
-
-    fn probe(&self, address: &str, _: bool) -> String {
-        format!("postgres://{address}")
-    }
-
-    fn fails_over(&self) -> bool {
-        true
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -127,21 +119,15 @@ fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
     let _ = write!(
         file,
         "\n# The user must be a superuser.\n\
-         [adapter.postgres]\ndata_dir = {}\nforensic_dir = {}\nuser = {}\npassword_file = {}\n",
-        quoted(&own.data_dir),
-        quoted(&own.forensic_dir),
+         [adapter.postgres]\n{}user = {}\npassword_file = {}\n",
+        own.directory_keys(),
         quoted(user),
         quoted(password_file),
     );
     if let Some(dir) = &own.bin_dir {
         let _ = writeln!(file, "bin_dir = {}", quoted(dir));
     }
-    file.push_str("\n[adapter.postgres.members]\n");
-    for one in all {
-        let _ =
-            writeln!(file, "{} = {}", quoted(one.name.as_str()), quoted(&one.client.to_string()));
-    }
-    file
+    file + "\n[adapter.postgres.members]\n" + &by_name(all.iter().map(|one| (one, &one.client)))
 }
 
 /// Builds the script that creates the data directory of `own`.

@@ -27,25 +27,16 @@ pub(crate) fn profile() -> Profile {
         port_probe: Some((6379, "redis://{address}".into())),
         reader: Some(reader::build),
         mark: Some(MARK),
-        start: Some(Box::new(Check)),
+        start: Some(StartCheck::new(|it| it.arguments_of(PROGRAM).is_some(), data_directory)),
         ..Profile::default()
     }
 }
 
-#[derive(Debug)]
-struct Check;
-
-impl StartCheck for Check {
-    fn is_started_by(&self, launch: &Launch) -> bool {
-        launch.arguments_of(PROGRAM).is_some()
+fn data_directory(launch: &Launch) -> Option<String> {
+    let arguments = launch.arguments_of(PROGRAM)?;
+    if let Some(pair) = arguments.windows(2).rfind(|pair| pair[0] == "--dir") {
+        return Some(pair[1].clone());
     }
-
-    fn data_directory(&self, launch: &Launch) -> Option<String> {
-        let arguments = launch.arguments_of(PROGRAM)?;
-        if let Some(pair) = arguments.windows(2).rfind(|pair| pair[0] == "--dir") {
-            return Some(pair[1].clone());
-        }
-        let path = launch.path(Path::new(arguments.first().filter(|it| !it.starts_with('-'))?));
-        last_setting(&path, "dir")?
-    }
+    let path = launch.path(Path::new(arguments.first().filter(|it| !it.starts_with('-'))?));
+    last_setting(&path, "dir")?
 }

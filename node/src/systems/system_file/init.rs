@@ -10,8 +10,8 @@ use super::NAME;
 use super::placeholder::Values;
 use super::settings::{Probe, SystemFile};
 use crate::profile::{
-    FlagError, Flags, HostPort, Identity, Include, SYSTEM_FILE, Start, SystemMember, Template,
-    array, quoted,
+    Configure, FlagError, Flags, HostPort, Identity, Include, Needs, SYSTEM_FILE, Start,
+    SystemMember, Template, array, by_name, quoted, unit_table,
 };
 
 /// The longest start that fits into an agent's default time to verify, with the stability window.
@@ -20,15 +20,15 @@ const START_DEFAULT_MAX: Duration = Duration::from_secs(90);
 #[derive(Debug)]
 struct Init {
     file: SystemFile,
-    /// The agents' copy of it.
-    text: String,
     cluster: String,
 }
 
 impl SystemFile {
     /// Returns the part of `init` that configures the agents of `cluster` from this file.
-    pub fn template(&self, cluster: &ClusterId) -> Box<dyn Template> {
-        Box::new(Init { text: self.text.clone(), file: self.clone(), cluster: cluster.to_string() })
+    pub fn template(&self, cluster: &ClusterId) -> Template {
+        let init = Init { file: self.clone(), cluster: cluster.to_string() };
+        let template = Template::new(self.port.unwrap_or(0), format!("{NAME}://{{address}}"), init);
+        Template { needs: Needs::Nothing, ..template }
     }
 
     /// Returns whether the cluster is founded by `quorate system start`.
@@ -66,12 +66,7 @@ impl Init {
         let (file, start_ms) = (&self.file, self.file.start_timeout.as_millis());
         let command = match &own.start {
             Start::Command(command) => command.clone(),
-            Start::Unit(unit) => {
-                return format!(
-                    "\n# The unit has the gate in its ExecStart=.\n[adapter.systemd]\nunit = {}\nstart_ms = {start_ms}\n",
-                    quoted(unit)
-                );
-            }
+            Start::Unit(unit) => return format!("{}start_ms = {start_ms}\n", unit_table(unit)),
             Start::Generated { .. } if !file.service.is_empty() => {
                 let mut table = format!("\n[adapter.service]\nstart_ms = {start_ms}\n");
                 for (key, script) in &file.service {
@@ -91,28 +86,7 @@ impl Init {
     }
 }
 
-impl Template for Init {
-    fn client_port(&self) -> u16 {
-        self.file.port.unwrap_or(0)
-    }
-
-    fn probe(&self, address: &str, is_tls: bool) -> String {
-        match (&self.file.probe, address.parse::<HostPort>()) {
-            (Probe::Url(url), Ok(address)) => {
-                let url = url.fill(&Values::new(&self.cluster, "{member}").at(&address));
-                match url.strip_prefix("http://") {
-                    Some(rest) if is_tls => format!("https://{rest}"),
-                    Some(_) | None => url,
-                }
-            }
-            (Probe::Url(_) | Probe::Command(_), _) => format!("{NAME}://{address}"),
-        }
-    }
-
-    fn missing(&self, _adapter: &str, _flags: &Flags, _has_command: bool) -> Option<String> {
-        None
-    }
-
+impl Configure for Init {
     fn complete(
         &self,
         flags: &Flags,
@@ -172,7 +146,8 @@ impl Template for Init {
     }
 
     fn write(&self, include: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
-        let mut tables = self.manager(own, &self.values(own, all)) + &own.gate_table();
+        let values = self.values(own, all);
+        let mut tables = self.manager(own, &values) + &own.gate_table();
         if self.file.start_timeout > START_DEFAULT_MAX {
             let verify = self.file.start_timeout + Duration::from_secs(60);
             let _ = write!(tables, "\n[action]\nverify_ms = {}\n", verify.as_millis());
@@ -183,24 +158,16 @@ impl Template for Init {
             quoted(SYSTEM_FILE),
             quoted(&own.forensic_dir)
         );
-        for member in all {
-            let _ = writeln!(
-                tables,
-                "{} = {}",
-                quoted(member.name.as_str()),
-                quoted(&member.client.to_string())
-            );
-        }
-        include.text = tables;
-    }
-
-    fn backup_settings(&self, own: &SystemMember, all: &[SystemMember]) -> String {
-        let snapshot = self.file.snapshot.iter().map(|it| it.command(&self.values(own, all)));
+        include.agent_tables = tables + &by_name(all.iter().map(|one| (one, &one.client)));
+        (include.file, include.text) = (SYSTEM_FILE.to_owned(), self.file.text.clone());
+        let snapshot = self.file.snapshot.iter().map(|it| it.command(&values));
         let snapshot: String = snapshot.map(|it| format!("snapshot = {}\n", array(&it))).collect();
-        format!("{snapshot}exclude = {}\n", array(&self.file.not_copied))
-    }
-
-    fn system_file(&self) -> Option<&str> {
-        Some(&self.text)
+        include.backup_settings = format!("{snapshot}exclude = {}\n", array(&self.file.not_copied));
+        if let Probe::Url(url) = &self.file.probe {
+            let url = url.fill(&Values::new(&self.cluster, "{member}").at(&own.client));
+            let url = url.replace("{member}", own.name.as_str());
+            let tls = url.strip_prefix("http://").filter(|_| own.is_tls());
+            include.probe = tls.map(|rest| format!("https://{rest}")).unwrap_or(url);
+        }
     }
 }
