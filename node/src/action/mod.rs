@@ -57,8 +57,9 @@ pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
 pub(crate) use self::reader::LIMIT;
-pub use self::reader::MemberReader;
-pub use self::reader::{DiskError, DiskOpener, Unsaved};
+pub use self::reader::{
+    Cutoff, DiskError, DiskRead, FileGroup, MemberReader, Opening, ReaderStyle, Symptom, Unsaved,
+};
 use self::role::Roles;
 pub use self::snapshots::Snapshots;
 use self::step::{Done, Step, StepError};

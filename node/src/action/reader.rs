@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
-use quorate_attest::reading::{Reading, ReadingProblem, Role};
+use quorate_attest::reading::{Reading, ReadingProblem};
 use quorate_proto::pb::v1::HostCheck;
 
 use crate::host::OtherData;
@@ -75,98 +75,127 @@ pub struct Unsaved {
     pub cure: String,
 }
 
-/// A reader of a stopped member that may change its files, as a crash recovery does.
-#[async_trait]
-pub trait DiskOpener: Send + Sync {
-    /// Reads the disk for something that an operator asked for. [`MemberReader::read_disk`] then gives
-    /// the result until the files change, and otherwise fails with [`DiskError::Pending`].
-    ///
-    /// Returns `false` if there is no result, because the member runs or its files are changing.
-    async fn open_disk(&self) -> bool;
-
-    /// Reads an unread disk within a few seconds, just before a decided start of its member.
-    async fn open_before_start(&self);
-
-    /// Reads an unread disk for a gate that is about to start its member.
-    async fn open_at_gate(&self);
-
-    /// Like [`MemberReader::read_disk`], but also while a start is under way.
-    async fn read_at_gate(&self) -> Result<Reading, DiskError>;
+/// The data that a reading of a disk is about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskRead<'a> {
+    /// The member's own, with any damage in it.
+    Whole,
+    /// The member's own, also while a start is under way, in a time that does not grow with the data. The
+    /// reading need not look for damage that the member itself finds when it starts.
+    ForStart,
+    /// A copy in this folder.
+    Copy(&'a Path),
+    /// Any data. The reading has only a role, if the member's settings alone decide that.
+    AnyData,
 }
 
-/// The role of an adapter that reads its own member's role, history and position.
+impl DiskRead<'_> {
+    /// Returns whether it is about the member's own data.
+    #[must_use]
+    pub const fn is_own(self) -> bool {
+        matches!(self, Self::Whole | Self::ForStart)
+    }
+}
+
+/// The occasion for a reading that may change a stopped member's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Opening {
+    /// An operator has asked for something that needs it.
+    Requested,
+    /// A decided start follows within a few seconds.
+    BeforeStart,
+    /// A gate is about to start the member.
+    AtGate,
+}
+
+/// The state for which a cause is sought.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Symptom {
+    /// The member runs but cannot be read, does not participate or takes no writes, and its reading names no cause.
+    Unwell,
+    /// The member is stopped. A cause is one for which its start would fail.
+    Stopped,
+    /// The member's last start has failed. A cause prevents no start.
+    FailedStart,
+}
+
+/// A group of the member's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FileGroup {
+    /// Every directory in which its program keeps data, if it can have several.
+    Data,
+    /// The PEM files of the certificates that it presents.
+    Certificates,
+    /// The files with which a validator signs and remembers what it has signed. They outlast every
+    /// replacement of its data.
+    Signing,
+}
+
+/// The moment at which the member would be left with only its files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cutoff {
+    /// Its next start. A process that still runs goes on running.
+    Start,
+    /// A stop of a process that still runs, and the start after it.
+    Stop,
+    /// A copy of the running member's files. Only the presence of a result counts.
+    Copy,
+}
+
+/// The ways in which systems' readers differ.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReaderStyle {
+    /// The time between two readings of the running member, if a second is too short.
+    pub interval: Option<Duration>,
+    /// The exit code with which the member answers a request to stop, if it is unusual.
+    pub stop_code: Option<u8>,
+    /// How wrong data could displace a better copy. By default it does so in a quorum if the system has
+    /// declarations, and otherwise not at all.
+    pub replication: Option<Replication>,
+    /// Whether only [`MemberReader::open_disk`] can tell a stopped member's position.
+    pub opens_disk: bool,
+}
+
+/// The primitives that read this agent's member. Only [`open_disk`](Self::open_disk) may change its files.
 #[async_trait]
 pub trait MemberReader: Send + Sync + fmt::Debug {
-    /// Reads the running member. It is called once a second, so it must be cheap and write nothing.
+    /// Returns how this reader differs from others.
+    fn style(&self) -> ReaderStyle {
+        ReaderStyle::default()
+    }
+
+    /// Reads the running member. It is called once a second, so it must be cheap.
     ///
     /// # Errors
     /// The member does not answer, or refuses the login. The text names the cause and the next step.
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String>;
 
-    /// Looks for a cause of the system's own, while the member runs but cannot be read, does not
-    /// participate or takes no writes, and its reading names none. It changes nothing.
-    async fn diagnose(&self, _deadline: Duration) -> Option<Trouble> {
-        None
-    }
-
-    /// Looks for a cause of the system's own for which a start of the stopped member would fail.
-    async fn start_obstacle(&self, _deadline: Duration) -> Option<Trouble> {
-        None
-    }
-
-    /// Looks for a cause of the system's own for which the last start has failed. It prevents no start.
-    async fn explain_failed_start(&self, _deadline: Duration) -> Option<Trouble> {
-        None
-    }
-
-    /// Returns the exit code with which the member answers a request to stop, if it is unusual.
-    fn stop_code(&self) -> Option<u8> {
-        None
-    }
-
-    /// Returns the PEM files of the certificates that the member presents.
-    async fn certificates(&self) -> Vec<PathBuf> {
-        Vec::new()
-    }
-
-    /// Returns a check for each of the system's limits that applies to this member. It changes nothing.
-    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
-        Vec::new()
-    }
-
-    /// Returns every directory in which the member's program keeps data, if it can have several.
-    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
-        Vec::new()
-    }
-
     /// Reads what the stopped member would start with: its role, history and position.
     ///
-    /// The member may be started at any moment, and the call may be dropped. So it must neither change
-    /// nor lock the member's files.
+    /// The member may be started at any moment, and the call may be dropped. So it must not lock the
+    /// member's files either.
     ///
     /// # Errors
     /// The data cannot be read, or this system has no way to read it.
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(
+        &self,
+        _of: DiskRead<'_>,
+        _deadline: Duration,
+    ) -> Result<Reading, DiskError> {
         Err(DiskError::Unsupported(None))
     }
 
-    /// Gives the same reading for a start, in a time that does not grow with the data. It need not look
-    /// for damage that the member itself finds when it starts.
+    /// Reads a stopped member in a way that may change its files, as a crash recovery does.
+    /// [`Self::read_disk`] then gives the result until the files change, and otherwise fails with
+    /// [`DiskError::Pending`].
     ///
-    /// # Errors
-    /// As for [`Self::read_disk`].
-    async fn identify_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
-        self.read_disk(deadline).await
+    /// Returns `false` if a request has no result, because the member runs or its files are changing.
+    async fn open_disk(&self, _occasion: Opening) -> bool {
+        false
     }
 
-    /// Returns how wrong data could displace a better copy. By default it does so in a quorum if the
-    /// system has declarations, and otherwise not at all.
-    fn replication(&self) -> Option<Replication> {
-        None
-    }
-
-    /// Returns the reader that may write, if only such a one can tell a stopped member's position.
-    fn disk_opener(&self) -> Option<&dyn DiskOpener> {
+    /// Reads what the member would come back with, if that may be less than it has acknowledged.
+    async fn read_unsaved(&self, _cutoff: Cutoff, _deadline: Duration) -> Option<Unsaved> {
         None
     }
 
@@ -176,10 +205,27 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Reads the role, history and position with which the member would start on the data in `folder`.
-    /// It changes nothing there.
-    async fn read_copy(&self, _folder: &Path, _deadline: Duration) -> Result<Reading, String> {
-        Err("this system cannot read a copy of its data".to_owned())
+    /// Looks for a cause of the system's own.
+    async fn diagnose(&self, _symptom: Symptom, _deadline: Duration) -> Option<Trouble> {
+        None
+    }
+
+    /// Returns a check for each of the system's limits that applies to this member.
+    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
+        Vec::new()
+    }
+
+    /// Returns the paths of a group of the member's files.
+    ///
+    /// # Errors
+    /// Signing files are lost or outdated, so a start could sign twice. The text names the next step.
+    async fn files(&self, _group: FileGroup, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the further directories whose contents are replaced together with the main one's.
+    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
+        Ok(Vec::new())
     }
 
     /// Checks that the member, with its present settings, would load the data in a backup. `files` has
@@ -191,42 +237,6 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// Returns the files with which a validator signs and remembers what it has signed. They outlast
-    /// every replacement of its data.
-    ///
-    /// # Errors
-    /// They are lost or outdated, so a start could sign twice. The text names the next step.
-    async fn signing_files(&self, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
-        Ok(Vec::new())
-    }
-
-    /// Returns the further directories whose contents are replaced together with the main one's.
-    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
-        Ok(Vec::new())
-    }
-
-    /// Returns whether the running member may hold data that its files lack, as a system does that
-    /// saves only from time to time.
-    async fn has_unsaved_data(&self, _deadline: Duration) -> bool {
-        false
-    }
-
-    /// Reads what the member would come back with, if that may be less than it has acknowledged. `stops`
-    /// says that a process which still runs would be stopped first. It changes nothing.
-    async fn read_unsaved(&self, _stops: bool, _deadline: Duration) -> Option<Unsaved> {
-        None
-    }
-
     /// Takes note that the member fails its probe, or else that its agent ends in order.
     async fn note_end(&self, _of_agent: bool) {}
-
-    /// Returns the time between two readings of the running member, if a second is too short.
-    fn interval(&self) -> Option<Duration> {
-        None
-    }
-
-    /// Returns the role in which the member starts whatever its data, if its settings alone decide that.
-    async fn configured_role(&self) -> Option<Role> {
-        None
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{AdapterName, Digest, MemberId, Word};
+use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
@@ -14,11 +14,11 @@ use super::alone::{AloneSettings, StartAlone};
 use super::chain::{Chain, Others};
 use super::operation::Operations;
 pub use super::starts::Starts;
-use super::{Action, Adapter, Finding, MemberReader, Observation, Precondition, Snapshots};
-use crate::host::GateConfig;
+use super::{Action, Finding, MemberReader, Observation, Precondition, Snapshots};
+use crate::member::membership::Joiner;
 
 /// The roles that an adapter has. A wrapper passes on the whole value, so it cannot omit a method.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 #[allow(missing_docs, reason = "each field is the role that its type describes")]
 pub struct Roles<'a> {
     pub cluster: Option<&'a dyn ClusterView>,
@@ -31,6 +31,8 @@ pub struct Roles<'a> {
     /// The cell from which a chain reads the other members' newest readings.
     pub others: Option<&'a watch::Sender<Arc<Others>>>,
     pub rehearsal: Option<&'a dyn StartAlone>,
+    pub joins: Option<Joiner>,
+    pub snapshots: Option<&'a dyn Snapshots>,
     pub alone: Option<&'a AloneSettings>,
     /// The system's part in the restarts that another adapter executes.
     pub restarts: Option<&'a dyn Operations>,
@@ -50,6 +52,8 @@ impl Roles<'_> {
             chain: self.chain.or(other.chain),
             others: self.others.or(other.others),
             rehearsal: self.rehearsal.or(other.rehearsal),
+            snapshots: self.snapshots.or(other.snapshots),
+            joins: self.joins.or(other.joins),
             alone: self.alone.or(other.alone),
             restarts: self.restarts.or(other.restarts),
         }
@@ -66,7 +70,7 @@ impl Roles<'_> {
 pub trait ClusterView: Send + Sync + fmt::Debug {
     /// Takes the measurements that playbooks and closing checks may name. No effect.
     ///
-    /// It may be called every five seconds. `None` selects [`Adapter::probe`], which may be costly.
+    /// It may be called every five seconds. `None` selects [`probe`](super::Adapter::probe), which may be costly.
     async fn signals(&self, _action: &Action, _deadline: Duration) -> Option<Observation> {
         None
     }
@@ -96,17 +100,6 @@ pub trait ClusterView: Send + Sync + fmt::Debug {
 
     /// Records the client address, `host:port`, at which the charter now has another member.
     fn note_address(&self, _member: &MemberId, _address: &str) {}
-
-    /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
-    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        None
-    }
-
-    /// Returns the common adapter for `readmit` over this system's primitives, if its members can join.
-    /// `table` is this adapter's name.
-    fn rejoin(&self, _table: AdapterName, _gate: GateConfig) -> Option<Arc<dyn Adapter>> {
-        None
-    }
 }
 
 /// The role of the adapter that runs this agent's member.
@@ -139,7 +132,7 @@ pub trait Bans: Send + Sync + fmt::Debug {
     -> Precondition;
 
     /// Returns those of `targets` that one reading of a list shows as banned. The agent checks each
-    /// of the others with [`prepare`](Adapter::prepare).
+    /// of the others with [`prepare`](super::Adapter::prepare).
     async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String>;
 
     /// Describes whatever would keep this agent from finding or enforcing a ban. It changes nothing.

@@ -14,30 +14,24 @@ use quorate_attest::start::StartKind;
 /// must also have a [`MemberReader`](super::MemberReader) that reads stopped members.
 #[async_trait]
 pub trait Starts: Send + Sync + fmt::Debug {
-    /// Returns whether the system needs this kind of start. After one, the other members start with
-    /// their data, so they must then join the survivor and never form a cluster of their own.
-    fn needs(&self, start: StartKind) -> bool;
-
-    /// Returns whether every start alone gives the data a history with a new id. Otherwise an unrelated
-    /// history after a start shows that the survivor's disk did not hold what was read from it.
-    fn begins_history(&self) -> bool {
-        false
-    }
-
     /// Starts this agent's member with its data, after `survivor` has started alone and serves.
     ///
     /// It may be repeated, also for a member that its service manager has started already.
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String>;
 
-    /// Returns what else the system needs around its member's starts.
-    fn profile(&self) -> StartProfile<'_> {
-        StartProfile::default()
-    }
+    /// Returns what the system needs around its member's starts.
+    fn profile(&self) -> StartProfile<'_>;
 }
 
 /// What a system needs around its member's starts.
 #[derive(Default)]
 pub struct StartProfile<'a> {
+    /// The kinds of start that it needs. After one, the other members start with their data, so they must then
+    /// join the survivor and never form a cluster of their own.
+    pub needs: Vec<StartKind>,
+    /// Every start alone gives the data a history with a new id. Otherwise an unrelated history after a start
+    /// shows that the survivor's disk did not hold what was read from it.
+    pub begins_history: bool,
     /// The step that completes each start of the member.
     pub after_start: Option<&'a dyn AfterStart>,
     /// The list of members, if each member keeps one in its configuration.

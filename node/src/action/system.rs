@@ -8,7 +8,8 @@ use super::alone::StartAlone;
 use super::chain::{Chain, Others};
 use super::operation::Operations;
 use super::role::{ClusterView, Detector, Starts};
-use super::{Adapter, MemberReader};
+use super::{Adapter, MemberReader, Snapshots};
+use crate::member::membership::Joiner;
 
 /// The primitives of one system on this host. It leaves out those that it lacks.
 #[derive(Debug, Clone, Default)]
@@ -26,6 +27,8 @@ pub struct System {
     pub detector: Option<Arc<dyn Detector>>,
     pub starts: Option<Arc<dyn Starts>>,
     pub rehearsal: Option<Arc<dyn StartAlone>>,
+    pub joins: Option<Joiner>,
+    pub snapshots: Option<Arc<dyn Snapshots>>,
     /// Its part in the restarts of its member.
     pub restarts: Option<Arc<dyn Operations>>,
     /// The common procedures over its primitives. Each executes the kinds that it describes.

@@ -18,6 +18,7 @@ pub use crate::member::undo_timer::run_undo_timer;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub use crate::remediations::rejoin::ReadmitAdapter;
 pub use crate::remediations::rejoin::place::seat_conditions;
 pub use crate::remediations::restart::adapter::RestartAdapter;
 pub use crate::remediations::restart::judge::RestartJudge;

@@ -16,8 +16,8 @@ use super::registry::{is_capability, parameters_of};
 use crate::action::chain::{Chain, Others};
 use crate::action::role::{ClusterView, MemberControl, Starts};
 use crate::action::{
-    Action, Adapter, Carrier, Description, DiskOpener, MemberReader, Parameters, PrepareRefused,
-    Unsaved,
+    Action, Adapter, Carrier, Cutoff, Description, MemberReader, Opening, Parameters,
+    PrepareRefused, Unsaved,
 };
 use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
@@ -101,7 +101,8 @@ impl Adapters {
         if !touch.only_stops_or_starts() {
             return None;
         }
-        reader.read_unsaved(touch != Touch::Start, deadline).await
+        let cutoff = if touch == Touch::Start { Cutoff::Start } else { Cutoff::Stop };
+        reader.read_unsaved(cutoff, deadline).await
     }
 
     /// Tells the reader of [`Self::unsaved`] that the member may have ended, or that its agent does.
@@ -112,8 +113,8 @@ impl Adapters {
     }
 
     /// Returns the guarded system's reader that may write, unless this host is only watched.
-    pub(crate) fn disk_opener(&self) -> Option<&dyn DiskOpener> {
-        let opener = self.guarded.reader()?.disk_opener();
+    pub(crate) fn disk_opener(&self) -> Option<&dyn MemberReader> {
+        let opener = self.guarded.reader().filter(|reader| reader.style().opens_disk);
         opener.filter(|_| self.agent().host_mode() != HostMode::Watching)
     }
 
@@ -121,7 +122,9 @@ impl Adapters {
     /// agent executes a decision, the files belong to that action.
     pub(crate) async fn open_disk(&self) -> bool {
         match self.disk_opener() {
-            Some(opener) if !self.agent().is_executing() => opener.open_disk().await,
+            Some(opener) if !self.agent().is_executing() => {
+                opener.open_disk(Opening::Requested).await
+            }
             Some(_) | None => false,
         }
     }
@@ -144,7 +147,7 @@ impl Adapters {
 
     /// Returns whether the system needs this kind of start.
     pub(crate) fn needs(&self, start: StartKind) -> bool {
-        self.starts().is_some_and(|starts| starts.needs(start))
+        self.starts().is_some_and(|starts| starts.profile().needs.contains(&start))
     }
 
     /// Returns the programs that the tables and `[evidence]` name, each with its setting.
@@ -194,7 +197,8 @@ impl Adapters {
     }
 
     /// Removes the adapters of `kinds`.
-    pub(super) fn without(mut self, kinds: &[Kind]) -> Self {
+    #[must_use]
+    pub fn without(mut self, kinds: &[Kind]) -> Self {
         self.by_kind.retain(|kind, _| !kinds.contains(kind));
         self
     }
@@ -202,12 +206,15 @@ impl Adapters {
     /// Adds the gate's `readmit` for `member`. It also rejoins, if the system of a table can join.
     #[must_use]
     pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {
-        let rejoin = self.by_kind.values().find_map(|listed| {
-            let table = listed.table.as_ref()?.parse().ok()?;
-            listed.adapter.roles().cluster?.rejoin(table, gate.clone())
+        let joins = self.by_kind.values().find_map(|listed| {
+            Some((listed.table.as_ref()?.parse().ok()?, listed.adapter.roles().joins?))
         });
-        let readmit = rejoin.unwrap_or_else(|| Arc::new(ReadmitAdapter::new(member, gate.clone())));
-        Self { place: gate.words(), ..self }.with(readmit)
+        let readmit = ReadmitAdapter::new(member, gate.clone());
+        let readmit = match joins {
+            Some((table, joiner)) => readmit.joining(table, joiner),
+            None => readmit,
+        };
+        Self { place: gate.words(), ..self }.with(Arc::new(readmit))
     }
 
     /// Returns the member's backups, if `[adapter.data]` names a store.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::reading::health::Trouble;
 
-use crate::action::{MemberReader, Permits};
+use crate::action::{MemberReader, Permits, Symptom};
 use crate::config::Config;
 use crate::host::patience;
 
@@ -46,13 +46,13 @@ async fn examine(reader: &dyn MemberReader, cause: &str) -> Result<Option<Troubl
     let read = reader.read_running(ASK).await.map(|reading| reading.trouble.map(|it| *it));
     let mut found = named(read.clone().ok().flatten());
     if found.is_none() {
-        found = named(reader.diagnose(ASK).await);
+        found = named(reader.diagnose(Symptom::Unwell, ASK).await);
     }
     if found.is_none() && read.is_err() {
-        found = named(reader.start_obstacle(ASK).await);
+        found = named(reader.diagnose(Symptom::Stopped, ASK).await);
     }
     if found.is_none() && read.is_err() {
-        found = named(reader.explain_failed_start(ASK).await);
+        found = named(reader.diagnose(Symptom::FailedStart, ASK).await);
     }
     if found.is_some() { Ok(found) } else { read.map(|_| None) }
 }

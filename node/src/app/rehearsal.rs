@@ -124,7 +124,7 @@ async fn run(mut config: Config) -> Result<Value, String> {
             Err(format!("cannot start {program}: {}", launch.exec()))
         }
         Step::After(_, kept) => {
-            let counts_anew = adapter.roles().starts.is_some_and(|it| it.begins_history());
+            let counts_anew = adapter.roles().starts.is_some_and(|it| it.profile().begins_history);
             let settings = adapter.roles().alone.cloned().unwrap_or_default();
             rehearsal::after((steps, &settings), action, (kept, counts_anew), config.verify)
                 .await

@@ -9,7 +9,6 @@ use quorate_attest::mutant;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_platform::blocking;
 
-use crate::action::MemberReader;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::last_run::{Ending, LastRun};
@@ -79,7 +78,7 @@ impl Stops {
     /// start that fails often gives the same code.
     fn has_given_stop_code(&self, manager: &Manager, last: LastRun) -> bool {
         let Manager::Process(supervisor) = manager else { return false };
-        let code = self.adapters.reader().and_then(MemberReader::stop_code);
+        let code = self.adapters.reader().and_then(|reader| reader.style().stop_code);
         code.zip(last.last_answer())
             .is_some_and(|(code, answered)| supervisor.exit_code(answered) == Some(code.into()))
     }

@@ -13,7 +13,9 @@ use super::act::PrepareError;
 use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
-use crate::action::{Adapter, Precondition, Preflight, Prepared, Unsaved, measure_preflight};
+use crate::action::{
+    Adapter, DiskRead, Opening, Precondition, Preflight, Prepared, Unsaved, measure_preflight,
+};
 use crate::gate::disk::restart_condition;
 use crate::gate::loss::{KEEPS_DATA, can_start_again, read_unless_current};
 use crate::reading::{Forecast, Readings, restarts_no_writer, touch_of};
@@ -37,9 +39,9 @@ impl Executor {
         if !self.adapters.remains.is_member_stopped().await {
             return None;
         }
-        opener.open_before_start().await;
+        opener.open_disk(Opening::BeforeStart).await;
         let reader = self.adapters.reader()?;
-        reader.read_disk(self.deadlines.measure).await.ok()
+        reader.read_disk(DiskRead::Whole, self.deadlines.measure).await.ok()
     }
 
     /// Adds the cluster's state to the witness, and checks that the action stays within the voted loss

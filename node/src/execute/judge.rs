@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_attest::certificate::{HeadRelation, OutsideWindow, judge_window, relate_heads};
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
-use quorate_attest::history::{History, Orders};
+use quorate_attest::history::Orders;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;

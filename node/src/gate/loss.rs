@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::ask::{ask_loss, within_time};
 use super::disk::as_owner;
-use crate::action::{Permits, Precondition, Unsaved};
+use crate::action::{DiskRead, Permits, Precondition, Unsaved};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::shut_out::ShutOut;
@@ -109,7 +109,7 @@ pub(crate) async fn read_unless_current(
     let last = all.of(own).filter(|note| note.source == Source::Memory).cloned();
     if let Some((mut note, reader)) = last.zip(adapters.reader())
         && adapters.remains.is_member_stopped().await
-        && let Ok(Ok(disk)) = timeout(deadline, reader.read_disk(deadline)).await
+        && let Ok(Ok(disk)) = timeout(deadline, reader.read_disk(DiskRead::Whole, deadline)).await
         && disk.position.is_some()
     {
         let copies = disk.copies.or(note.reading.copies);

@@ -6,9 +6,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Answer;
 use serde::{Deserialize, Serialize};
 
+use crate::action::step::{Done, Step, StepError};
 use crate::action::{Action, Execution, Order};
 use crate::host::program::{CallFailed, Output, Program, QUOTED_CHARS_MAX, Stdout};
 
@@ -86,6 +86,11 @@ impl Program {
         self.text(self.run(Some(&order.proposal), order.deadline, &order.stop).await)
     }
 
+    /// Runs it as a part of `step`, and returns its output if it exits with 0.
+    pub(crate) async fn succeeds_in(&self, step: &Step) -> Result<String, String> {
+        self.text(self.run(Some(&step.tag), step.left(), &step.stop).await)
+    }
+
     /// Returns the output of a run that exited with 0, or else an error that names the command.
     pub(crate) fn text(&self, ended: Result<Output, CallFailed>) -> Result<String, String> {
         match ended.and_then(Output::answer) {
@@ -111,18 +116,28 @@ impl Program {
     /// Runs a command that has an effect: *applied* on exit code 0, *failed* on another code or if
     /// it cannot start, and *unknown* if it was killed.
     pub(crate) async fn apply(&self, order: &Order) -> Execution {
+        self.outcome(self.run(Some(&order.proposal), order.deadline, &order.stop).await).into()
+    }
+
+    /// Runs it as the whole of `step`.
+    pub(crate) async fn perform(&self, step: &Step) -> Result<Done, StepError> {
+        self.outcome(self.run(Some(&step.tag), step.left(), &step.stop).await)
+    }
+
+    /// A program that a signal has ended may have made its change.
+    fn outcome(&self, ended: Result<Output, CallFailed>) -> Result<Done, StepError> {
         let name = self.name();
-        match self.run(Some(&order.proposal), order.deadline, &order.stop).await {
+        match ended {
             Ok(output) => {
-                let answer = match output.status.code() {
-                    Some(0) => Answer::Applied,
-                    Some(_) => Answer::Failed,
-                    None => Answer::Unknown,
-                };
-                Execution::new(answer, format!("{name} ended with {}", output.summary()))
+                let detail = format!("{name} ended with {}", output.summary());
+                match output.status.code() {
+                    Some(0) => Ok(Done::Changed(detail)),
+                    Some(_) => Err(StepError::Failed(detail)),
+                    None => Err(StepError::Unknown(detail)),
+                }
             }
-            Err(why) if why.nothing_ran() => Execution::failed(why),
-            Err(why) => Execution::unknown(format!("{name}: {why}")),
+            Err(why) if why.nothing_ran() => Err(StepError::Failed(why.to_string())),
+            Err(why) => Err(StepError::Unknown(format!("{name}: {why}"))),
         }
     }
 }

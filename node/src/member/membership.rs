@@ -6,34 +6,65 @@
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::Digest;
 use quorate_attest::reading::Reading;
 use tokio::time::Instant;
 
 use super::copies::Copies;
 use super::service::Service;
-use crate::action::{Precondition, Preflight, Prepared, Witness};
+use crate::action::step::Step;
+use crate::action::{Precondition, Preflight, Witness};
 use crate::host::GateConfig;
+use crate::observe::lineage::Lineage;
 
 /// A system whose members can join a running cluster.
 #[async_trait]
 pub(crate) trait Joins: Send + Sync + fmt::Debug {
-    fn style(&self) -> JoinStyle;
-
-    /// Reads the member's settings for one join, or for one look at an earlier join. No effect.
-    async fn membership(
+    /// Measures the member, its cluster and the system's own preconditions, and returns the steps that
+    /// act on what it found. One call may take `each`, or the system's own limit. No effect.
+    async fn survey(
         &self,
         gate: &GateConfig,
         peer_url: Option<&str>,
-    ) -> Box<dyn Membership + '_>;
+        each: Duration,
+    ) -> (Survey, Box<dyn Membership + '_>);
 }
 
-/// The ways in which systems' joins differ.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct JoinStyle {
+/// The steps of one join. The defaults suit a system without such a step.
+#[async_trait]
+pub(crate) trait Membership: Send + Sync {
+    /// Keeps readers away from the stopped member's files. If the system can join with old data, returns
+    /// a reading of that data, and then one of the cluster's.
+    async fn hold_data(&mut self) -> Result<Option<(Reading, Reading)>, String> {
+        Ok(None)
+    }
+
+    /// Prepares the files of the stopped member, so that a start cannot found a cluster.
+    async fn prepare(&mut self, _step: &Step) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Removes an entry from the member list, and waits until it is no longer listed.
+    async fn remove(&mut self, _id: u64, _end: Instant) -> Result<(), String> {
+        Err("this system cannot remove a member".to_owned())
+    }
+
+    /// Starts the member so that it joins, and gets it its vote.
+    async fn enter(&mut self, step: &Step) -> Result<(), String>;
+
+    /// Compares the member with its cluster, and with `goal`.
+    async fn compare(&mut self, goal: Goal<'_>) -> Compared;
+}
+
+/// A system's primitives for a join, and the ways in which its joins differ from those of others.
+#[derive(Debug, Clone)]
+pub struct Joiner {
+    pub(crate) system: Arc<dyn Joins>,
+    pub(crate) lineage: Lineage,
     pub(crate) promotion: Promotion,
     /// Whether a join takes time in proportion to the data.
     pub(crate) copies: bool,
@@ -61,16 +92,26 @@ pub(crate) enum OldData {
     /// remains of a failed start from data.
     Refused { is_vacant: Option<io::Result<bool>> },
     /// The join sets it aside.
-    SetAside { has_other_directories: bool },
+    SetAside { copies: Copies, has_other_directories: bool },
 }
 
-/// A system's own measurements before a join.
+/// A system's own measurements, before a join or after one that has failed.
 #[derive(Debug)]
 pub(crate) struct Survey {
     pub(crate) preflight: Preflight,
     /// The cluster's data, which the new member must reach.
     pub(crate) witness: Witness,
     pub(crate) old_data: OldData,
+    /// The member's service, unless its settings allow no join.
+    pub(crate) service: Result<Service, String>,
+    /// The directories that a join fills besides the gate's.
+    pub(crate) other_directories: Vec<PathBuf>,
+    /// The entries of the member list at this member's address.
+    pub(crate) listed: Result<Vec<Entry>, String>,
+    /// Whether the member's files show that it may have a vote.
+    pub(crate) may_vote: bool,
+    /// The file which says that an earlier join has not asked for the vote, if it exists.
+    pub(crate) unfinished: Option<PathBuf>,
     /// A member that serves.
     pub(crate) donor: Option<String>,
     /// The ids under which the cluster still lists this member.
@@ -84,10 +125,27 @@ pub(crate) struct Survey {
 }
 
 impl Survey {
-    pub(crate) fn new(preflight: Preflight, witness: Witness, old_data: OldData) -> Self {
-        let (old_ids, waits, doubts) = Default::default();
-        let (donor, transfer) = (None, Duration::ZERO);
-        Self { preflight, witness, old_data, donor, old_ids, waits, doubts, transfer }
+    pub(crate) fn new(
+        preflight: Preflight,
+        witness: Witness,
+        old_data: OldData,
+        service: Result<Service, String>,
+    ) -> Self {
+        Self {
+            preflight,
+            witness,
+            old_data,
+            service,
+            other_directories: Vec::new(),
+            listed: Ok(Vec::new()),
+            may_vote: false,
+            unfinished: None,
+            donor: None,
+            old_ids: Vec::new(),
+            waits: Vec::new(),
+            doubts: Vec::new(),
+            transfer: Duration::ZERO,
+        }
     }
 }
 
@@ -99,15 +157,30 @@ pub(crate) struct Entry {
     pub(crate) votes: bool,
 }
 
-/// The limits of one step.
+/// What a new member must reach.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Step<'a> {
-    /// Marks the programs that the step runs, so that the agent can end them.
-    pub(crate) tag: &'a ProposalId,
+pub(crate) struct Goal<'a> {
+    /// The [witness](Survey::witness) from before the join.
+    pub(crate) before: &'a Witness,
+    /// Names this join's test write.
+    pub(crate) key: Digest,
+    /// Whether this join has marked the member's directory. If so, a member that serves takes over the
+    /// forks of the cluster's history.
+    pub(crate) is_marked: bool,
+    /// A scan may last until then.
     pub(crate) end: Instant,
 }
 
-/// One measurement of a new member, with the fact behind it.
+/// One measurement of a new member.
+#[derive(Debug)]
+pub(crate) struct Compared {
+    pub(crate) standing: Standing,
+    /// Whether it may have a vote, as far as it shows that itself.
+    pub(crate) may_vote: bool,
+    pub(crate) witness: Witness,
+}
+
+/// A new member's place in its cluster, with the fact behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Standing {
     /// It takes part, and holds the cluster's data.
@@ -120,74 +193,4 @@ pub(crate) enum Standing {
     Outside(String),
     /// It does not share the cluster's data, and waiting cannot change that.
     Apart(String),
-}
-
-/// This host's member and its cluster's member list. The defaults suit a system without such a step.
-#[async_trait]
-pub(crate) trait Membership: Send + Sync {
-    /// Measures the system's own preconditions. One call may take `each`, or the system's own limit. No effect.
-    async fn survey(&mut self, each: Duration) -> Survey;
-
-    /// Returns the member's service, unless its settings allow no join.
-    fn service(&self) -> Result<Service, String>;
-
-    /// Returns the directories that a join fills besides the gate's.
-    fn other_directories(&self) -> Vec<PathBuf> {
-        Vec::new()
-    }
-
-    /// Keeps readers away from the member's files, and returns the data that is to be [set aside](OldData).
-    async fn take_data(&mut self) -> Result<Option<Copies>, String> {
-        Ok(None)
-    }
-
-    /// Reads the stopped member's data and then the cluster's, if the system can join with old data.
-    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
-        None
-    }
-
-    /// Prepares the files of the stopped member.
-    async fn prepare(&mut self, _step: Step<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Returns the entries at this member's address.
-    async fn list(&mut self) -> Result<Vec<Entry>, String> {
-        Ok(Vec::new())
-    }
-
-    /// Removes an entry, and waits until it is no longer listed.
-    async fn remove(&mut self, _id: u64, _end: Instant) -> Result<(), String> {
-        Err("this system cannot remove a member".to_owned())
-    }
-
-    /// Lists the member without a vote, before its start.
-    async fn add(&mut self, _step: Step<'_>) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Starts the member so that it joins.
-    async fn launch(&mut self, step: Step<'_>) -> Result<(), String>;
-
-    /// Gives the running member its vote.
-    async fn promote(&mut self, step: Step<'_>) -> Result<(), String>;
-
-    /// Returns whether the member may have a vote, as far as it shows that itself.
-    async fn may_vote(&mut self) -> bool {
-        false
-    }
-
-    /// Records in the member's files that the cluster lists it as a voter.
-    fn note_vote(&self) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Compares the member with its cluster, and with the witness `before`. A scan may last until `end`.
-    async fn standing(&mut self, before: &Prepared, end: Instant) -> Standing;
-
-    /// Returns the measurements after the join.
-    async fn witness(&mut self) -> Witness;
-
-    /// Gives the member's readings the forks of the cluster's history.
-    async fn adopt_history(&mut self, _before: &Witness) {}
 }

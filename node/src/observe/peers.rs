@@ -4,15 +4,18 @@
 //! agent's own member is always at its configured address.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::reading::data::KnownData;
 
 use super::agent_state::AgentState;
 use crate::member::site::Site;
 use crate::probe::Probe;
+use crate::reading::MemberMemory;
 use crate::transport::Server;
 
 /// The cluster's members, as this agent reaches them. Cheap to clone.
@@ -21,6 +24,8 @@ pub(crate) struct Peers {
     cluster: ClusterId,
     own: MemberId,
     agent: AgentState,
+    /// The agent's own data directory.
+    data_dir: Arc<Path>,
     /// The configured probes, the own member's first.
     configured: Arc<[(MemberId, Probe)]>,
 }
@@ -29,13 +34,30 @@ impl Peers {
     pub(crate) fn new(site: &Site<'_>, agent: AgentState) -> Self {
         let own = site.probe.own.clone().map(|probe| (site.member.clone(), probe));
         let configured = own.into_iter().chain(site.probe.peers.iter().cloned()).collect();
-        Self { cluster: site.cluster.clone(), own: site.member.clone(), agent, configured }
+        Self {
+            cluster: site.cluster.clone(),
+            own: site.member.clone(),
+            agent,
+            data_dir: site.data_dir.into(),
+            configured,
+        }
     }
 
     /// Returns members without probes.
     #[cfg(test)]
     pub(crate) fn none(cluster: ClusterId, own: MemberId) -> Self {
-        Self { cluster, own, agent: AgentState::default(), configured: Vec::new().into() }
+        Self {
+            cluster,
+            own,
+            agent: AgentState::default(),
+            data_dir: Path::new("").into(),
+            configured: Vec::new().into(),
+        }
+    }
+
+    /// Returns what the agent has stored about its own member's data. This call blocks.
+    pub(crate) fn own_data(&self) -> KnownData {
+        MemberMemory::load(&self.data_dir).known().clone()
     }
 
     /// Returns the facts by which the floor rules recognize a ban of a member's address. A loopback

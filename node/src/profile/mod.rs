@@ -29,10 +29,10 @@ pub(crate) use self::template::{Configure, Needs, SYSTEM_FILE, reserve};
 pub use self::template::{Include, MAKE_CERTIFICATES, MEMBER_TLS, SETUP_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
 use crate::host::mark::MarkName;
+use crate::member::replication::Group;
 use crate::member::service::Service;
 use crate::member::site::Site;
 use crate::observe::peers::Peers;
-use crate::remediations::failover::replication::Group;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// A function that builds an adapter from its table.

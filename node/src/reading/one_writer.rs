@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_platform::resolve::timeout;
 
 use super::Readings;
-use crate::action::{Action, MemberReader, Precondition, fencing};
+use crate::action::{Action, DiskRead, MemberReader, Precondition, fencing};
 use crate::log::trust::Succession;
 
 const NAME: &str = "one-writer";
@@ -94,7 +94,7 @@ impl Readings {
             Some(note) => note.reading.clone(),
             // Its host may have been powered on just now.
             None => {
-                let read = timeout(deadline, reader?.read_disk(deadline)).await;
+                let read = timeout(deadline, reader?.read_disk(DiskRead::Whole, deadline)).await;
                 match read {
                     Ok(Ok(disk)) => disk,
                     Ok(Err(why)) if why.is_expected() => return None,

@@ -86,6 +86,8 @@ impl Adapter for SystemAdapter {
             chain: system.chain.as_deref(),
             others: system.others.as_ref(),
             rehearsal: system.rehearsal.as_deref(),
+            snapshots: system.snapshots.as_deref(),
+            joins: system.joins.clone(),
             alone: None,
             restarts: system.restarts.as_deref(),
         };

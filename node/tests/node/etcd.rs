@@ -16,6 +16,7 @@ use quorate_node::action::{
     Action, Adapter, Carried, ConditionResult, Order, Permits, Precondition, PrepareRefused,
     Prepared,
 };
+use quorate_node::adapters::ReadmitAdapter;
 use quorate_node::host::{GateConfig, ProcessConfig, Supervisor};
 use quorate_node::systems::etcd::EtcdConfig;
 use quorate_proto::foreign::etcd as pb;
@@ -632,13 +633,8 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
     let supervisor = Some(Supervisor::new(process, "c/n1"));
     let adapter = config.adapter("n1", supervisor, Permits::default());
     let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
-    let rejoin = adapter
-        .expect("an adapter")
-        .roles()
-        .cluster
-        .expect("its cluster")
-        .rejoin("etcd".parse().expect("a name"), gate)
-        .expect("it joins");
+    let joiner = adapter.expect("an adapter").roles().joins.expect("it joins");
+    let rejoin = ReadmitAdapter::new("n1", gate).joining("etcd".parse().expect("a name"), joiner);
     let action = action_with(Kind::Readmit, "member:n1", &["method join"]);
     let held =
         Precondition { name: "contents".into(), held: ConditionResult::Yes, fact: "empty".into() };

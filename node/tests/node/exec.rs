@@ -11,7 +11,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Adapter, PrepareRefused, Prepared};
+use quorate_node::action::{Adapter, DiskRead, PrepareRefused, Prepared};
 use quorate_node::adapters::{ExecAdapter, ExecConfig};
 
 const SOON: Duration = Duration::from_secs(5);
@@ -165,7 +165,7 @@ async fn a_program_reads_the_running_member_and_only_a_stopped_ones_disk() {
     );
     assert_eq!(now.forks, ["a 3".parse().expect("a fork")]);
     assert_eq!(adapter.roles().position(SOON).await, Some(7));
-    reader.read_disk(SOON).await.expect_err("the member runs");
+    reader.read_disk(DiskRead::Whole, SOON).await.expect_err("the member runs");
     assert!(!fs::read_to_string(directory.path().join("calls")).expect("a log").contains("disk"));
 
     for (answer, cause) in [
@@ -179,7 +179,7 @@ async fn a_program_reads_the_running_member_and_only_a_stopped_ones_disk() {
         let why = reader.read_running(SOON).await.expect_err(answer);
         assert!(why.contains(cause), "{why}");
     }
-    assert_eq!(reader.read_disk(SOON).await.expect("a reading").position, Some(9));
+    assert_eq!(reader.read_disk(DiskRead::Whole, SOON).await.expect("a reading").position, Some(9));
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
+use quorate_node::action::{DiskRead, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::adapters::data::Progress;
 use quorate_node::app::open_checks;
@@ -62,7 +62,7 @@ pub(super) fn has_data(chance: Seed) -> Vec<String> {
         [("confirmed", Some(0), "progress"), ("contradicted", None, "last-copy")]
     {
         set_all(&config, &replicas.genesis.charter.statement, &adapters, standing);
-        let read = real_time().block_on(reader.read_disk(Duration::from_secs(5)));
+        let read = real_time().block_on(reader.read_disk(DiskRead::Whole, Duration::from_secs(5)));
         if read.as_ref().ok().and_then(|it| it.position) != position {
             violations.push(format!("{guarantee}: a {standing} has_data gives {read:?}"));
         }

@@ -7,7 +7,7 @@ use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Permits};
+use quorate_node::action::{Action, DiskRead, Opening, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
 use quorate_node::systems::etcd::EtcdConfig;
@@ -86,7 +86,7 @@ pub(super) fn etcd_disks(_: Seed) -> Vec<String> {
         let config = EtcdConfig { url, data_dir, forensic_dir, peers: [].into() };
         let disk = real_time().block_on(async {
             let etcd = config.adapter("n1", None, Permits::default()).expect("etcd");
-            etcd.roles().reader.expect("a reader").read_disk(SOON).await
+            etcd.roles().reader.expect("a reader").read_disk(DiskRead::Whole, SOON).await
         });
         let class = known.classify(&"kv".parse().expect("a name"), disk.as_ref().ok());
         if class != expected {
@@ -120,10 +120,10 @@ pub(super) fn listed_files(chance: Seed) -> Vec<String> {
         let adapters = config.adapters(&Permits::default()).expect("its adapters");
         adapters.attach(watch::channel(replicas.trust().view()).1, &config.data_dir);
         let system = adapters.of(Kind::DeclareDead).expect("the system's adapter");
-        let opener = system.roles().reader.and_then(|it| it.disk_opener()).expect("a reader");
+        let opener = system.roles().reader.expect("a reader");
         let disk = real_time().block_on(async {
-            opener.open_at_gate().await;
-            opener.read_at_gate().await
+            opener.open_disk(Opening::AtGate).await;
+            opener.read_disk(DiskRead::ForStart, SOON).await
         });
         if disk.as_ref().map(|disk| stranger(disk).is_some()) != Ok(is_foreign) {
             let guarantee = if is_foreign { "known-data" } else { "never-worse" };

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Permits;
+use quorate_node::action::{DiskRead, Permits};
 use quorate_node::config::Config;
 use quorate_node::host::launch::Launch;
 
@@ -51,7 +51,11 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let disk = real_time().block_on(async {
         let adapters = config.adapters(&Permits::default()).expect("adapters");
         let etcd = adapters.of(Kind::DeclareDead).expect("etcd");
-        etcd.roles().reader.expect("a reader").read_disk(Duration::from_secs(5)).await
+        etcd.roles()
+            .reader
+            .expect("a reader")
+            .read_disk(DiskRead::Whole, Duration::from_secs(5))
+            .await
     });
     match disk.expect("a reading").position {
         Some(1007) => Vec::new(),

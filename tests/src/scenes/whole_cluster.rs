@@ -13,6 +13,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_node::action::role::{Roles, Starts};
+use quorate_node::action::starts::StartProfile;
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, MemberReader,
     Observation, Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
@@ -204,8 +205,9 @@ struct ClaimsSuccess {
 
 #[async_trait]
 impl Starts for ClaimsSuccess {
-    fn needs(&self, _: StartKind) -> bool {
-        self.has_start == Some(true)
+    fn profile(&self) -> StartProfile<'_> {
+        let needs = StartKind::ALL.iter().copied().filter(|_| self.has_start == Some(true));
+        StartProfile { needs: needs.collect(), ..StartProfile::default() }
     }
 
     async fn follow(&self, _: StartKind, _: &MemberId) -> Result<(), String> {

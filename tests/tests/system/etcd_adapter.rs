@@ -10,7 +10,7 @@ use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Adapter, Order, Permits, Prepared};
+use quorate_node::action::{Action, Adapter, DiskRead, Order, Permits, Prepared};
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
 use quorate_node::systems::etcd::EtcdConfig;
@@ -470,7 +470,10 @@ async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
     let id = format!("{:x}", before.header.expect("a header").cluster_id).parse().ok();
     assert_eq!((healthy.role, healthy.position, &healthy.history), (Some(role), Some(21), &id));
     assert_eq!(etcd::status(&url).await.expect("a status").raft_index, before.raft_index);
-    assert_eq!(reader.read_disk(MEASURE).await.expect("its files are shared").history, id);
+    assert_eq!(
+        reader.read_disk(DiskRead::Whole, MEASURE).await.expect("its files are shared").history,
+        id
+    );
 
     stage.lose_two().await;
     let alone = read_until("it has no quorum", (Some(false), Some(false))).await;
@@ -482,7 +485,7 @@ async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
 
     stage.kill_own().await;
     reader.read_running(MEASURE).await.expect_err("it is stopped");
-    let stopped = reader.read_disk(MEASURE).await.expect("a reading");
+    let stopped = reader.read_disk(DiskRead::Whole, MEASURE).await.expect("a reading");
     assert_eq!((stopped.position, &stopped.history, stopped.problem), (Some(21), &id, None));
     let plan = plan_of(&"etcd".parse().expect("a name"), &declaration());
     let preflight = adapter.preflight(&declaration(), &plan, MEASURE).await.expect("a preflight");
@@ -498,7 +501,7 @@ async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
 
     stage.kill_own().await;
     std::fs::remove_dir_all(&stage.seats[0].data).expect("its data");
-    let empty = reader.read_disk(MEASURE).await.expect("a reading");
+    let empty = reader.read_disk(DiskRead::Whole, MEASURE).await.expect("a reading");
     assert_eq!((empty.position, empty.history), (Some(0), None));
 
     let mut command = stage.seats[0].command(&[&stage.seats[0]], "new");
@@ -531,7 +534,7 @@ async fn the_disk_of_a_member_killed_after_a_write_reads_as_what_a_start_alone_k
         paths.map(|path| path.metadata().and_then(|it| it.modified()).ok()).collect::<Vec<_>>()
     };
     let (before, reader) = (files(), stage.adapter.roles().reader.expect("a reader"));
-    let disk = reader.read_disk(MEASURE).await.expect("a reading");
+    let disk = reader.read_disk(DiskRead::Whole, MEASURE).await.expect("a reading");
     assert_eq!(files(), before);
     // All 60 writes were acknowledged, so a lower position must come with its doubt.
     assert!(disk.position == Some(61) || disk.problem.is_some(), "{disk:?}");
@@ -567,12 +570,12 @@ async fn a_killed_disk_holds_what_was_flushed_and_an_older_copy_does_not() {
         let running = wait::until("more is flushed", WITHIN, more).await;
         flushed = running.flushed;
         stage.kill_own().await;
-        let disk = reader.read_disk(MEASURE).await.expect("a reading");
+        let disk = reader.read_disk(DiskRead::Whole, MEASURE).await.expect("a reading");
         assert!(disk.position >= flushed && disk.history == running.history, "{disk:?}");
     }
     writer.end().await;
     std::fs::remove_dir_all(&seat.data).expect("its data");
     std::fs::rename(older, &seat.data).expect("the copy");
-    let disk = reader.read_disk(MEASURE).await.expect("a reading");
+    let disk = reader.read_disk(DiskRead::Whole, MEASURE).await.expect("a reading");
     assert!(disk.position > Some(0) && disk.position < flushed, "{disk:?}");
 }

@@ -3,7 +3,7 @@
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
-use crate::action::{DiskError, MemberReader, PREFLIGHT_MAX};
+use crate::action::{DiskError, DiskRead, MemberReader, PREFLIGHT_MAX};
 use crate::host::patience;
 use crate::probe;
 
@@ -35,7 +35,9 @@ impl Rehearsal<'_> {
         const NAME: &str = "disk-reading";
         let late =
             |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()).into());
-        let read = tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(PREFLIGHT_MAX)).await;
+        let read =
+            tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(DiskRead::Whole, PREFLIGHT_MAX))
+                .await;
         let unreadable = |why: &str| {
             HostCheck::warning(NAME, format!("cannot read the member's disk: {why}"), FIX)
         };

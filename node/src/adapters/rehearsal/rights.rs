@@ -8,8 +8,8 @@ use rustix::fs::{Access, access};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
 use super::Rehearsal;
-use crate::action::PREFLIGHT_MAX;
 use crate::action::alone::Footprint;
+use crate::action::{FileGroup, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::member::text::list;
 use crate::systems;
@@ -25,7 +25,7 @@ impl Adapters {
             return Ok([data, other, vec![copies]].concat());
         }
         let Some(reader) = self.reader() else { return Ok(Vec::new()) };
-        Ok(reader.directories(PREFLIGHT_MAX).await)
+        Ok(reader.files(FileGroup::Data, PREFLIGHT_MAX).await.unwrap_or_default())
     }
 }
 

@@ -9,6 +9,7 @@ use quorate_attest::remediation::{Kind, Touch};
 use quorate_platform::blocking;
 use tokio::sync::watch;
 
+use crate::action::{FileGroup, Symptom};
 use crate::adapters::Adapters;
 use crate::gate::loss::ask_in_agent;
 use crate::host::volume::Volume;
@@ -77,7 +78,8 @@ pub(super) async fn search(
             if has_failed_start.load(Ordering::Relaxed)
                 && let Some(reader) = adapters.reader()
             {
-                let failure = patience::timeout(ASK * 2, reader.explain_failed_start(ASK)).await;
+                let failure =
+                    patience::timeout(ASK * 2, reader.diagnose(Symptom::FailedStart, ASK)).await;
                 found.send_modify(|it| it.start_failure = failure.ok().flatten());
             }
             let ungated = patience::timeout(ASK, Box::pin(lost_gate(adapters))).await;
@@ -96,11 +98,11 @@ pub(super) async fn search(
 async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<Trouble> {
     match phase {
         Phase::Well => None,
-        Phase::Unwell => match adapters.reader()?.diagnose(ASK).await {
+        Phase::Unwell => match adapters.reader()?.diagnose(Symptom::Unwell, ASK).await {
             None => Box::pin(refused_tls(adapters, probe)).await,
             found @ Some(_) => found,
         },
-        Phase::Ended => match adapters.reader()?.start_obstacle(ASK).await {
+        Phase::Ended => match adapters.reader()?.diagnose(Symptom::Stopped, ASK).await {
             None => Box::pin(ask_in_agent(adapters, Touch::Start)).await.ok()??.trouble(),
             found @ Some(_) => found,
         },
@@ -156,7 +158,7 @@ fn of_volume(volume: &Volume) -> Option<Trouble> {
 async fn expired(adapters: &Adapters, probe: &Probe) -> Option<Trouble> {
     let has_warning = adapters.agent().own_health().probed().is_some_and(|it| it.has_warning);
     let files = match adapters.reader() {
-        Some(reader) => reader.certificates().await,
+        Some(reader) => reader.files(FileGroup::Certificates, ASK).await.unwrap_or_default(),
         None => Vec::new(),
     };
     let of_file = |path: PathBuf| {

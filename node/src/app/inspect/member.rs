@@ -6,6 +6,7 @@ use quorate_platform::blocking;
 use quorate_proto::inspection;
 use quorate_proto::pb::v1::HostCheck;
 
+use crate::action::FileGroup;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::forecast_start;
@@ -20,12 +21,13 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
     let deadline = config.probe.timeout;
     let (certificates, further, limits) = match adapters.reader() {
         Some(reader) => tokio::join!(
-            reader.certificates(),
-            reader.directories(deadline),
+            reader.files(FileGroup::Certificates, deadline),
+            reader.files(FileGroup::Data, deadline),
             reader.limits(deadline)
         ),
-        None => Default::default(),
+        None => (Ok(Vec::new()), Ok(Vec::new()), Vec::new()),
     };
+    let (certificates, further) = (certificates.unwrap_or_default(), further.unwrap_or_default());
     let directories = [adapters.watched_directories().await, further].concat();
     let read = blocking::run(move || files(&directories, &certificates)).await;
     let read = read.unwrap_or_else(|why| {

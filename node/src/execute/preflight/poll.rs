@@ -19,7 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::stamp::StampedReading;
 use super::{INTERVAL, remember};
-use crate::action::{Adapter, DiskError};
+use crate::action::{Adapter, DiskError, DiskRead, FileGroup};
 use crate::adapters::Adapters;
 use crate::gate::ACCEPTED_LOG;
 use crate::host::patience::timeout;
@@ -97,7 +97,7 @@ impl Poller {
     async fn poll(&self, sources: &[Arc<dyn Adapter>], publish: watch::Sender<Notes>) {
         let Readings { name, cluster, view, clock, .. } = &self.readings;
         let interval =
-            self.adapters.reader().and_then(|reader| reader.interval()).unwrap_or(INTERVAL);
+            self.adapters.reader().and_then(|reader| reader.style().interval).unwrap_or(INTERVAL);
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
@@ -152,7 +152,7 @@ impl Poller {
             return Replication::Unguarded;
         };
         let declares = self.adapters.of(Kind::DeclareDead).is_ok();
-        reader.replication().unwrap_or(if declares {
+        reader.style().replication.unwrap_or(if declares {
             Replication::Quorum
         } else {
             Replication::Unguarded
@@ -259,11 +259,17 @@ impl Poller {
                 // PostgreSQL names its directory in its own table, and not in `[gate]`.
                 let directory = match adapters.data_directory() {
                     Some(directory) => Some(directory.to_owned()),
-                    None => reader.directories(deadline).await.into_iter().next(),
+                    None => reader
+                        .files(FileGroup::Data, deadline)
+                        .await
+                        .unwrap_or_default()
+                        .into_iter()
+                        .next(),
                 };
                 let read = || {
                     StampedReading::take(directory.clone(), async {
-                        let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
+                        let read =
+                            timeout(DISK_MAX, reader.read_disk(DiskRead::Whole, DISK_MAX)).await;
                         read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
                     })
                 };

@@ -24,7 +24,6 @@ pub(super) use self::baseline::Baseline;
 use self::baseline::LIVE;
 use self::judge::{Findings, Judge};
 use super::{Executor, VerifiedDecision};
-use crate::action::role::Starts;
 use crate::action::{Action, MeasuredEffect, Witness, fencing};
 
 /// The time that a cluster gets to settle: to elect a leader, or for a follower to connect.
@@ -56,7 +55,7 @@ impl Executor {
         let has_worked = verdict.effect == Effect::Effective;
         let adapter = self.adapters.of(proposal.kind);
         let begins_history =
-            adapter.is_ok_and(|it| it.roles().starts.is_some_and(Starts::begins_history));
+            adapter.is_ok_and(|it| it.roles().starts.is_some_and(|it| it.profile().begins_history));
         let judge = Judge {
             readings: &readings,
             charter,

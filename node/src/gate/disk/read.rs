@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::accept::is_accepted;
 use super::report::{DiskReport, Sight};
-use crate::action::DiskError;
+use crate::action::{DiskError, DiskRead, Opening};
 use crate::adapters::Adapters;
 use crate::member::wait::Wait;
 use crate::reading::{Readings, check_disk};
@@ -61,7 +61,7 @@ pub(super) async fn examine(
             return Err(DiskError::Unsupported(None));
         }
         if let Some(opener) = opener.filter(|_| depth == Depth::Open) {
-            opener.open_at_gate().await;
+            opener.open_disk(Opening::AtGate).await;
         }
         read_unless_running(adapters).await
     };
@@ -98,7 +98,7 @@ pub(in crate::gate) async fn read_stopped(
         let wait = Wait::at_most(SETTLE_MAX, ANSWER_MAX);
         loop {
             adapters.open_disk().await;
-            let disk = reader.read_disk(READ_STOPPED_MAX).await;
+            let disk = reader.read_disk(DiskRead::Whole, READ_STOPPED_MAX).await;
             let is_early = matches!(disk, Err(DiskError::Pending | DiskError::InUse(_)));
             if !(is_early && wait.again().await) {
                 return disk;
@@ -127,8 +127,11 @@ pub(super) async fn read(
     deadline: Duration,
 ) -> Option<Result<Reading, DiskError>> {
     let reading = match (adapters.disk_opener(), adapters.reader()) {
-        (Some(opener), _) => opener.read_at_gate(),
-        (None, Some(reader)) => reader.identify_disk(deadline),
+        // A watched host has no result of a reader that may write.
+        (None, Some(reader)) if reader.style().opens_disk => {
+            reader.read_disk(DiskRead::Whole, deadline)
+        }
+        (Some(reader), _) | (None, Some(reader)) => reader.read_disk(DiskRead::ForStart, deadline),
         (None, None) => return Some(Err(DiskError::Unsupported(None))),
     };
     timeout(deadline, reading).await.ok()

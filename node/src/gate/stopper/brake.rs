@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::Marker;
-use crate::action::{Halted, PREFLIGHT_MAX};
+use crate::action::{FileGroup, Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
@@ -130,7 +130,7 @@ impl Brake {
             }
             let of_system = async {
                 let Some(reader) = self.adapters.reader() else { return Vec::new() };
-                reader.directories(PREFLIGHT_MAX).await
+                reader.files(FileGroup::Data, PREFLIGHT_MAX).await.unwrap_or_default()
             };
             self.remains.stop_stray(of_system).await.unwrap_or(halted)
         };

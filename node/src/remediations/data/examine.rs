@@ -15,7 +15,9 @@ use super::swap::with_work_folder;
 use super::system::run;
 use super::{Backup, BackupError, Data, Manifest, links, measure};
 use crate::action::restart::SIGNING_STATE;
-use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
+use crate::action::{
+    Action, ConditionResult, FileGroup, Precondition, Preflight, PrepareRefused, Witness,
+};
 use crate::host::disk_identity::resolved;
 use crate::host::join::join_all;
 use crate::probe::{self, Presence};
@@ -151,7 +153,7 @@ impl Data {
         deadline: Duration,
     ) -> Result<Vec<PathBuf>, String> {
         match self.system.guarded.reader().filter(|_| *request != Request::Wipe) {
-            Some(reader) => reader.signing_files(deadline).await,
+            Some(reader) => reader.files(FileGroup::Signing, deadline).await,
             None => Ok(Vec::new()),
         }
     }

@@ -46,7 +46,7 @@ impl Data {
         request: &Request,
         recorded: Option<Role>,
     ) -> Option<Role> {
-        if let Some(role) = self.system.configured_role().await {
+        if let Some(role) = self.system.configured_role(READ).await {
             return Some(role);
         }
         match request {
@@ -82,7 +82,7 @@ impl Data {
         if let Some(role) = self.system.commanded_role(Some(folder), READ).await {
             kept.role = Some(role?);
         } else if !is_empty && let Some(copy) = self.system.read_copy(folder, READ).await {
-            let role = self.system.configured_role().await.or(copy.role).or(kept.role);
+            let role = self.system.configured_role(READ).await.or(copy.role).or(kept.role);
             if kept.position.is_none() && !self.system.has("position") {
                 kept = copy;
             }

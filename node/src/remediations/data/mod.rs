@@ -39,12 +39,12 @@ mod tests;
 pub(crate) mod volume;
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::Reading;
-use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
 
@@ -63,8 +63,9 @@ pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, DiskError, Execution, Measure, MeasuredEffect, MemberReader,
-    Observation, Order, PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Witness,
+    Action, Adapter, Description, DiskError, DiskRead, Execution, FileGroup, Measure,
+    MeasuredEffect, MemberReader, Observation, Order, PermitOffers, Plan, Preflight,
+    PrepareRefused, Prepared, ReaderStyle, Symptom, Witness,
 };
 use crate::member::service::Service;
 use crate::member::site::Site;
@@ -200,37 +201,25 @@ impl MemberReader for Data {
         self.system.read(deadline).await
     }
 
-    async fn read_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
-        self.system.read_disk(&self.directory.path, deadline).await
-    }
-
-    async fn identify_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(&self, of: DiskRead<'_>, deadline: Duration) -> Result<Reading, DiskError> {
         let has_commands = self.system.has("role") || self.system.has("position");
         match self.system.guarded.reader() {
-            Some(reader) if !has_commands => reader.identify_disk(deadline).await,
-            Some(_) | None => self.read_disk(deadline).await,
+            Some(reader) if !of.is_own() || of == DiskRead::ForStart && !has_commands => {
+                reader.read_disk(of, deadline).await
+            }
+            Some(_) | None if of.is_own() => {
+                self.system.read_disk(&self.directory.path, deadline).await
+            }
+            Some(_) | None => Err(DiskError::Unsupported(None)),
         }
     }
 
-    async fn diagnose(&self, deadline: Duration) -> Option<Trouble> {
-        self.system.guarded.reader()?.diagnose(deadline).await
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        self.system.guarded.reader()?.diagnose(symptom, deadline).await
     }
 
-    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
-        self.system.guarded.reader()?.start_obstacle(deadline).await
-    }
-
-    async fn explain_failed_start(&self, deadline: Duration) -> Option<Trouble> {
-        self.system.guarded.reader()?.explain_failed_start(deadline).await
-    }
-
-    fn stop_code(&self) -> Option<u8> {
-        self.system.guarded.reader()?.stop_code()
-    }
-
-    async fn certificates(&self) -> Vec<std::path::PathBuf> {
-        let Some(reader) = self.system.guarded.reader() else { return Vec::new() };
-        reader.certificates().await
+    fn style(&self) -> ReaderStyle {
+        self.system.guarded.reader().map(MemberReader::style).unwrap_or_default()
     }
 
     async fn limits(&self, deadline: Duration) -> Vec<quorate_proto::pb::v1::HostCheck> {
@@ -238,13 +227,9 @@ impl MemberReader for Data {
         reader.limits(deadline).await
     }
 
-    async fn directories(&self, deadline: Duration) -> Vec<std::path::PathBuf> {
-        let Some(reader) = self.system.guarded.reader() else { return Vec::new() };
-        reader.directories(deadline).await
-    }
-
-    fn replication(&self) -> Option<Replication> {
-        self.system.guarded.reader()?.replication()
+    async fn files(&self, group: FileGroup, deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        let Some(reader) = self.system.guarded.reader() else { return Ok(Vec::new()) };
+        reader.files(group, deadline).await
     }
 
     async fn was_started(&self) -> Option<bool> {

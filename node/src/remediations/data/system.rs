@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::ProposalId;
@@ -10,7 +9,7 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
 use tokio_util::sync::CancellationToken;
 
-use crate::action::{DiskError, Snapshots};
+use crate::action::{Cutoff, DiskError, DiskRead, Snapshots};
 use crate::host::join::join_all;
 use crate::host::program::Program;
 use crate::observe::guarded::GuardedSystems;
@@ -28,8 +27,8 @@ impl System {
     }
 
     /// Returns the adapter's own way to take snapshots, if it has one.
-    pub(super) fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        self.guarded.adapters.iter().find_map(|adapter| adapter.roles().cluster?.snapshots())
+    pub(super) fn snapshots(&self) -> Option<&dyn Snapshots> {
+        self.guarded.adapters.iter().find_map(|adapter| adapter.roles().snapshots)
     }
 
     /// Returns the command `key` with `folder` in `QUORATE_DIR`, if it is configured.
@@ -81,7 +80,7 @@ impl System {
         deadline: Duration,
     ) -> Result<Reading, DiskError> {
         let own = match self.guarded.reader() {
-            Some(reader) => reader.read_disk(deadline).await,
+            Some(reader) => reader.read_disk(DiskRead::Whole, deadline).await,
             None => Err(DiskError::Unsupported(None)),
         };
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
@@ -110,7 +109,7 @@ impl System {
 
     /// Reads a copy of the data, in the system's own unit.
     pub(super) async fn read_copy(&self, folder: &Path, deadline: Duration) -> Option<Reading> {
-        self.guarded.reader()?.read_copy(folder, deadline).await.ok()
+        self.guarded.reader()?.read_disk(DiskRead::Copy(folder), deadline).await.ok()
     }
 
     /// Returns what is known of the copy in `folder` if it may hold less than the running member did at
@@ -123,17 +122,19 @@ impl System {
     ) -> Option<Reading> {
         let reader = self.guarded.reader().filter(|_| before.position.is_some())?;
         if !self.has("position")
-            && let Ok(copy) = reader.read_copy(folder, deadline).await
+            && let Ok(copy) = reader.read_disk(DiskRead::Copy(folder), deadline).await
             && copy.position.is_some()
         {
             return (before.ahead_of(&copy) != Loss::NONE).then_some(copy);
         }
-        (is_in_place && reader.has_unsaved_data(deadline).await).then(Reading::default)
+        (is_in_place && reader.read_unsaved(Cutoff::Copy, deadline).await.is_some())
+            .then(Reading::default)
     }
 
     /// Returns the role in which the member starts on any data, if its settings decide that.
-    pub(super) async fn configured_role(&self) -> Option<Role> {
-        self.guarded.reader().filter(|_| !self.has("role"))?.configured_role().await
+    pub(super) async fn configured_role(&self, deadline: Duration) -> Option<Role> {
+        let reader = self.guarded.reader().filter(|_| !self.has("role"))?;
+        reader.read_disk(DiskRead::AnyData, deadline).await.ok()?.role
     }
 
     async fn read_system(&self, deadline: Duration) -> Result<Reading, String> {

@@ -9,12 +9,12 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use serde::Deserialize;
 
-use super::last_copy;
-use super::replication::{Group, Replication, Status};
-use super::route::{Route, RouteTable};
-use crate::action::{Execution, MemberReader, Order};
+use crate::action::MemberReader;
+use crate::action::step::{Step, StepError};
 use crate::host::program::Program;
-use crate::member::copies::Copies;
+use crate::member::last_copy::{self, Discardable};
+use crate::member::replication::{Demotion, Group, Pace, Replication, Status};
+use crate::member::route::{Route, RouteTable};
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
 
@@ -22,6 +22,7 @@ use crate::remediations::table::{AdapterConfigError, Table};
 const PEER: &str = "QUORATE_PEER";
 /// The variable with the new primary.
 const PRIMARY: &str = "QUORATE_PRIMARY";
+const NO_DEMOTE: &str = "set `demote` in [adapter.failover] to a command that makes it a standby";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,9 +49,6 @@ struct Commands {
     promote: Program,
     follow: Option<Program>,
     demote: Option<Program>,
-    /// The data directory, if `demote` may discard any of it, and the folder for its copies.
-    copied: Option<(PathBuf, PathBuf)>,
-    is_local: bool,
 }
 
 pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConfigError> {
@@ -60,31 +58,32 @@ pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
     let member = |name: &String| {
         name.parse::<MemberId>().map_err(|why| table.refuse("members", name, why.to_string()))
     };
-    let copied = site.gate.directory.clone().filter(|_| !read.demote_keeps_data).map(|data| {
-        last_copy::folder((site, table), read.forensic_dir.as_deref(), &data).map(|it| (data, it))
-    });
+    let discardable = |data_dir: PathBuf| {
+        let folder = last_copy::folder((site, table), read.forensic_dir.as_deref(), &data_dir);
+        folder.map(|folder| Discardable { data_dir, folder, is_data: |_| true })
+    };
+    let data_dir = site.gate.directory.clone().filter(|_| !read.demote_keeps_data);
+    let discardable = data_dir.map(discardable).transpose()?;
     let driver = Commands {
-        copied: copied.transpose()?,
         own: site.member.clone(),
         status: command("status", &read.status)?,
         promote: command("promote", &read.promote)?,
         follow: read.follow.as_deref().map(|words| command("follow", words)).transpose()?,
         demote: read.demote.as_deref().map(|words| command("demote", words)).transpose()?,
-        is_local: read.local,
     };
     Ok(Group {
+        name: "failover",
         members: read.members.iter().map(member).collect::<Result<_, _>>()?,
         driver: Arc::new(driver),
         max_lag: read.max_lag,
         route: Route::new(site, table, read.route.as_ref())?,
+        is_local: read.local,
+        demotion: if read.demote.is_some() { Demotion::Always } else { Demotion::Never(NO_DEMOTE) },
+        discardable,
+        if_empty: None,
+        warnings: None,
+        rehearsal: None,
     })
-}
-
-impl Commands {
-    fn demotion(&self) -> Result<&Program, String> {
-        let missing = "set `demote` in [adapter.failover] to a command that makes it a standby";
-        self.demote.as_ref().ok_or_else(|| missing.to_owned())
-    }
 }
 
 #[async_trait]
@@ -98,49 +97,27 @@ impl MemberReader for Commands {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Replication for Commands {
-    fn name(&self) -> &'static str {
-        "failover"
-    }
-
-    fn is_local(&self) -> bool {
-        self.is_local
-    }
-
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {
         Status::parse(&self.status.env(PEER, member).succeeds(deadline).await?)
     }
 
-    async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
-        self.promote.env(PRIMARY, member).apply(order).await
+    async fn promote(&self, member: &MemberId, step: &Step) -> Result<(), StepError> {
+        self.promote.env(PRIMARY, member).perform(step).await.map(drop)
     }
 
     async fn follow(
         &self,
         standby: &MemberId,
         primary: &MemberId,
-        order: &Order,
+        _: Pace,
+        step: &Step,
     ) -> Result<(), String> {
         let Some(follow) = &self.follow else { return Ok(()) };
-        let command = follow.env(PEER, standby).env(PRIMARY, primary);
-        command.succeeds_for(order).await.map(drop)
+        follow.env(PEER, standby).env(PRIMARY, primary).succeeds_in(step).await.map(drop)
     }
 
-    fn can_demote(&self, _primary: Option<&MemberId>) -> Result<(), String> {
-        self.demotion().map(drop)
-    }
-
-    /// The commands tell no history, so nothing shows that the member's data is all on the primary.
-    async fn at_risk(&self, _primary: Option<&Reading>) -> Result<Option<Copies>, String> {
-        let Some((data, folder)) = self.copied.clone() else { return Ok(None) };
-        let listed = quorate_platform::blocking::run(move || {
-            let copies = data.exists().then(|| last_copy::copies(&data, &folder, |_| true));
-            copies.transpose().map_err(|why| format!("cannot list {}: {why}", data.display()))
-        });
-        listed.await.map_err(|why| why.to_string())?
-    }
-
-    async fn demote(&self, primary: Option<&MemberId>, order: &Order) -> Result<(), String> {
-        let command = self.demotion()?.env(PRIMARY, primary.map_or("", MemberId::as_str));
-        command.succeeds_for(order).await.map(drop)
+    async fn demote(&self, primary: Option<&MemberId>, step: &Step) -> Result<(), String> {
+        let command = self.demote.as_ref().ok_or(NO_DEMOTE)?;
+        command.env(PRIMARY, primary.map_or("", MemberId::as_str)).succeeds_in(step).await.map(drop)
     }
 }

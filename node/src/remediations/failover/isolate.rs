@@ -13,7 +13,7 @@ use quorate_attest::remediation::Kind;
 
 use super::device::Power;
 use super::fence::{Fence, POLL};
-use super::replication::Group;
+use super::group::{at_risk, can_demote, can_start, serves};
 use super::survey::ReplicationSurvey;
 use crate::action::fencing::{self, ATTEST_PARAM, GATE_PARAM};
 use crate::action::{
@@ -23,6 +23,7 @@ use crate::action::{
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
 use crate::member::copies::{Copies, name_of};
+use crate::member::replication::Group;
 use crate::member::service::Service;
 use crate::member::wait::Wait;
 use crate::remediations::data::estimate;
@@ -111,7 +112,7 @@ impl Isolate {
                 Return::Demoted(..) => format!("this agent starts {member} as a standby"),
             };
             if let Some(group) = &self.group {
-                group.driver.can_start().await?;
+                can_start(group).await?;
             }
             return Ok(how);
         }
@@ -139,7 +140,7 @@ impl Isolate {
                     ReplicationSurvey::take((group, &self.fence), std::slice::from_ref(own), ASK)
                         .await;
                 let primary = survey.primary()?;
-                group.driver.can_demote(primary)?;
+                can_demote(group, primary)?;
                 Ok(Return::Demoted(group, primary.cloned()))
             }
         }
@@ -155,7 +156,7 @@ impl Isolate {
             Some(primary) => Some(group.driver.status(primary, ASK).await?.reading),
             None => None,
         };
-        let copies = group.driver.at_risk(reading.as_ref()).await?;
+        let copies = at_risk(group, reading.as_ref()).await?;
         Ok((reading, copies.filter(|_| !mutant::is("demotion-keeps-no-copy"))))
     }
 
@@ -168,7 +169,7 @@ impl Isolate {
         }
         let Return::Demoted(group, primary) = self.way_back().await? else { return Ok(()) };
         let (reading, copies) = Self::at_risk(group, primary.as_ref()).await?;
-        if let Some(reading) = reading.filter(|_| group.driver.reads_disks()) {
+        if let Some(reading) = reading.filter(|_| group.reads_disks()) {
             found.kept = Some(Reading { role: Some(Role::Follower), ..reading });
             (found.keeper, found.replaces_data) = (primary, true);
         }
@@ -236,7 +237,8 @@ impl Isolate {
         if let Return::Demoted(group, primary) = self.way_back().await? {
             self.stop(order).await?;
             kept = Self::keep_copy(group, primary.as_ref(), order).await?;
-            group.driver.demote(primary.as_ref(), order).await.map_err(|why| why + &kept)?;
+            let demoted = group.driver.demote(primary.as_ref(), &order.step()).await;
+            demoted.map_err(|why| why + &kept)?;
         }
         self.start(order).await.map_err(|why| why + &kept)?;
         Ok(kept)
@@ -282,7 +284,8 @@ impl Isolate {
             return Err(format!("{own} started as a primary and was killed; check `demote`"));
         }
         if let Some(primary) = &primary {
-            group.driver.serves(primary, &[own], ASK).await?;
+            let leading = group.driver.status(primary, ASK).await?;
+            serves(group, (primary, &leading), &[own], ASK).await?;
         }
         Ok(format!("{own} runs as a standby"))
     }

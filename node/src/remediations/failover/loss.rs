@@ -7,9 +7,9 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 
 use super::fence::{Fence, POLL};
-use super::replication::Group;
 use super::survey::ReplicationSurvey;
 use crate::log::trust::Succession;
+use crate::member::replication::Group;
 use crate::member::wait::Wait;
 
 /// How long the agent of a stopped primary gets to report its disk.
@@ -28,7 +28,7 @@ pub(super) async fn final_readings(
             let notes = lost.iter().filter(|it| fence.is_fenced(it)).filter_map(|it| all.of(it));
             notes.filter(|it| it.is_fresh(all.now())).any(|it| it.source != Source::Disk)
         };
-        if !(group.driver.reads_disks() && all.as_ref().is_ok_and(is_due) && wait.again().await) {
+        if !(group.reads_disks() && all.as_ref().is_ok_and(is_due) && wait.again().await) {
             return all;
         }
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, PreflightFailure};
 use quorate_attest::reading::Role;
@@ -14,17 +14,19 @@ use tokio::sync::Mutex;
 
 use super::detect::Watch;
 use super::fence::{Fence, POLL, attest_instead};
+use super::group::{serves, unblock, warnings};
 use super::loss;
-use super::replication::Group;
 use super::survey::ReplicationSurvey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
 use crate::action::operation::Operations;
 use crate::action::role::Roles;
+use crate::action::step::StepError;
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
     Order, Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
 };
 use crate::log::trust::Succession;
+use crate::member::replication::{Group, Pace};
 use crate::member::wait::Wait;
 
 const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
@@ -68,10 +70,8 @@ impl Promote {
     fn lost(&self, action: &Action) -> Result<Vec<MemberId>, PrepareRefused> {
         let lost = self.fence.targets(action)?;
         match lost.iter().find(|member| !self.group.members.contains(*member)) {
-            Some(other) => Err(action.refuse_target(format!(
-                "{other} is not in [adapter.{}] members",
-                self.group.driver.name()
-            ))),
+            Some(other) => Err(action
+                .refuse_target(format!("{other} is not in [adapter.{}] members", self.group.name))),
             None => Ok(lost),
         }
     }
@@ -92,7 +92,7 @@ impl Promote {
         let wanted = action.param(TO_PARAM);
         let Some(primary) = survey.primary()? else {
             let own = &self.fence.own;
-            let is_own = self.group.driver.is_local() && survey.standbys().contains(&own);
+            let is_own = self.group.is_local && survey.standbys().contains(&own);
             let wanted = wanted.or(is_own.then_some(own.as_str()));
             return survey.successor(wanted, self.group.max_lag).cloned();
         };
@@ -113,7 +113,7 @@ impl Promote {
         survey: &ReplicationSurvey,
     ) -> Result<MemberId, String> {
         let next = self.successor(action, lost, survey)?;
-        if self.group.driver.is_local() && next != self.fence.own {
+        if self.group.is_local && next != self.fence.own {
             return Err(format!("only the agent of {next} can promote it; add --param to={next}"));
         }
         Ok(next)
@@ -211,12 +211,12 @@ impl Promote {
         // One standby's failure must keep neither the others nor the clients from the new primary.
         let (mut done, mut errors) = (vec![format!("promoted {next}")], Vec::new());
         for standby in &standbys {
-            errors.extend(driver.follow(standby, next, order).await.err());
+            errors.extend(driver.follow(standby, next, Pace::Usual, &order.step()).await.err());
         }
         if let Some(route) = &self.group.route {
-            errors.extend(route.switch(next, order).await.err());
+            errors.extend(route.switch(next, &order.step()).await.err());
         }
-        match driver.unblock(next, &standbys, order).await {
+        match unblock(&self.group, survey, (next, &standbys), order).await {
             Ok(steps) => done.extend(steps),
             Err(why) => errors.push(why),
         }
@@ -300,11 +300,9 @@ impl Promote {
             survey.catch_up(&self.group, &next).await;
             self.check_loss(action, &lost, (&survey, &next)).await?;
             self.is_at_rest.store(false, SeqCst);
-            let promotion = self.group.driver.promote(&next, order).await;
-            self.is_at_rest.store(promotion.answer == Answer::Failed, SeqCst);
-            if promotion.answer != Answer::Applied {
-                return Err(promotion);
-            }
+            let promotion = self.group.driver.promote(&next, &order.step()).await;
+            self.is_at_rest.store(matches!(promotion, Err(StepError::Failed(_))), SeqCst);
+            promotion?;
         }
         self.regroup(&survey, &next, order).await.map_err(Execution::failed)
     }
@@ -317,13 +315,14 @@ impl Promote {
     ) -> Result<String, String> {
         survey.is_complete()?;
         let primary = survey.primary()?.ok_or("no member is the primary")?;
-        let position = survey.status(primary).and_then(|status| status.reading.position);
-        let position = position.ok_or_else(|| format!("the position of {primary} is unknown"))?;
+        let known = survey.status(primary).and_then(|it| Some((it, it.reading.position?)));
+        let (leading, position) =
+            known.ok_or_else(|| format!("the position of {primary} is unknown"))?;
         let least: u64 = before.get(POSITION).value().and_then(|it| it.parse().ok()).unwrap_or(0);
         if position.saturating_add(self.group.max_lag) < least {
             return Err(format!("{primary} is at {position}, behind the witness's {least}"));
         }
-        self.group.driver.serves(primary, &survey.standbys(), ASK).await?;
+        serves(&self.group, (primary, leading), &survey.standbys(), ASK).await?;
         if let Some(route) = &self.group.route {
             route.leads_to(primary, ASK).await?;
         }
@@ -346,7 +345,7 @@ fn prepared(
 impl Adapter for Promote {
     fn describe(&self) -> Description {
         Description {
-            system: self.group.driver.name().to_owned(),
+            system: self.group.name.to_owned(),
             kinds: PARAMETERS.kinds.to_vec(),
             judges: vec![Kind::Failover],
             gaps: vec!["writes that no standby has received are lost in a failover".to_owned()],
@@ -359,10 +358,10 @@ impl Adapter for Promote {
         let group: &dyn Operations = &self.group;
         Roles {
             // A driver that sees no disk has nothing to check, and must not displace another judge.
-            restarts: (is_member && self.group.driver.reads_disks()).then_some(group),
+            restarts: (is_member && self.group.reads_disks()).then_some(group),
             detector: Some(self),
             reader: is_member.then_some(reader),
-            rehearsal: self.group.driver.rehearsal(),
+            rehearsal: self.group.rehearsal.as_deref(),
             ..Roles::default()
         }
     }
@@ -413,11 +412,9 @@ impl Adapter for Promote {
             preflight.preconditions.push(Precondition::of("device", can_fence));
         }
         let Some(next) = preflight.keeper.clone() else { return Ok(preflight) };
-        let standbys = survey.standbys();
-        if standbys.contains(&&next) {
+        if survey.standbys().contains(&&next) {
             let primary = lost.first().filter(|_| works);
-            preflight.warnings =
-                self.group.driver.warnings(primary, (&next, &standbys), deadline).await;
+            preflight.warnings = warnings(&self.group, &survey, (primary, &next), deadline).await;
         }
         // While the primary is down, no standby replicates.
         for (member, reading) in preflight.members.iter().filter(|_| works) {

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::replication::Group;
+use super::group::can_start;
 use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
 use crate::action::{Action, Precondition, PrepareRefused, Witness};
+use crate::member::replication::Group;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -17,7 +18,7 @@ impl Operations for Group {
         _before: Option<&Witness>,
         _deadline: Duration,
     ) -> Result<Examined, PrepareRefused> {
-        let lack = self.driver.can_start().await.err();
+        let lack = can_start(self).await.err();
         let conditions = lack.map(|why| Precondition::of("has-data", Err(why)));
         Ok(Examined::new(Witness::default(), conditions.into_iter().collect()))
     }

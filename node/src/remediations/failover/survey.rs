@@ -8,9 +8,9 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
 
 use super::fence::{Fence, POLL};
-use super::replication::{Group, Status};
 use crate::action::{Measure, Witness};
 use crate::host::join::join_all;
+use crate::member::replication::{Group, Status};
 use crate::member::wait::Wait;
 
 /// How long a primary must have sent nothing to any standby, to count as lost.
@@ -54,7 +54,7 @@ impl ReplicationSurvey {
         }
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&MemberId, &Status)> {
+    pub(super) fn answers(&self) -> impl Iterator<Item = (&MemberId, &Status)> {
         self.0.iter().filter_map(|(member, status)| Some((member, status.as_ref().ok()?)))
     }
 
@@ -128,7 +128,7 @@ impl ReplicationSurvey {
     ) -> Result<&MemberId, String> {
         let standbys = || self.answers().filter(|(_, status)| !status.is_primary());
         let best = standbys().max_by_key(|(_, it)| {
-            (it.reading.position, it.obstacle.is_none(), !it.is_delayed, it.applied)
+            (it.reading.position, it.obstacle.is_none(), it.delay.is_none(), it.applied)
         });
         let (best, furthest) = best.ok_or("no standby is left")?;
         // A standby whose position is unknown, or on another branch, may hold the newest data.
@@ -189,7 +189,7 @@ mod tests {
     #[test]
     fn a_delayed_standby_loses_a_tie_and_an_unknown_position_is_never_passed_over() {
         let mut two = survey(&["standby 10", "standby 10"]);
-        second(&mut two).is_delayed = true;
+        second(&mut two).delay = Some("1h".to_owned());
         assert_eq!(two.successor(None, 0).unwrap().as_str(), "n1");
         second(&mut two).reading.position = Some(11);
         assert_eq!(two.successor(None, 0).unwrap().as_str(), "n2");

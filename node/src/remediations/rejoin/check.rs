@@ -12,6 +12,12 @@ use crate::member::membership::{Membership, OldData, Survey};
 /// The witness's name for the ids that the member had before.
 const OLD_ID: &str = "old-id";
 
+/// The limit of one call in a survey that has no deadline of its own.
+pub(super) const EACH: Duration = Duration::from_secs(2);
+
+/// A survey, and the steps that act on what it found.
+pub(super) type Surveyed<'a> = (Survey, Box<dyn Membership + 'a>);
+
 /// Returns the ids that the member had when `witness` was taken.
 pub(super) fn old_ids(witness: &Witness) -> Vec<u64> {
     let ids = witness.get(OLD_ID).value().unwrap_or_default().split(' ');
@@ -26,20 +32,20 @@ impl Survey {
 }
 
 impl Rejoin {
-    /// Measures all preconditions. `each` limits one call.
-    pub(super) async fn check(
-        &self,
-        system: &mut dyn Membership,
-        action: &Action,
-        each: Duration,
-    ) -> Survey {
-        let mut survey = system.survey(each).await;
+    /// Takes the system's own measurements. `each` limits one call.
+    pub(super) async fn survey(&self, action: &Action, each: Duration) -> Surveyed<'_> {
+        self.joiner.system.survey(&self.gate, action.param("peer-url"), each).await
+    }
+
+    /// Measures all preconditions.
+    pub(super) async fn check(&self, action: &Action, each: Duration) -> Surveyed<'_> {
+        let (mut survey, system) = self.survey(action, each).await;
         let place = match &mut survey.old_data {
             OldData::Refused { is_vacant } => match is_vacant.take() {
                 Some(is_vacant) => place_conditions(&self.gate, action, |_| is_vacant),
                 None => empty_place_conditions(&self.gate, action),
             },
-            OldData::SetAside { has_other_directories } => {
+            OldData::SetAside { has_other_directories, .. } => {
                 seat_conditions(&self.gate, action, *has_other_directories)
             }
         };
@@ -54,7 +60,7 @@ impl Rejoin {
                     .clone_into(&mut condition.fact);
             }
         }
-        survey
+        (survey, system)
     }
 
     pub(super) async fn prepare(
@@ -62,7 +68,7 @@ impl Rejoin {
         action: &Action,
         each: Duration,
     ) -> (Witness, Vec<Precondition>) {
-        let survey = self.check(&mut *self.membership(action).await, action, each).await;
+        let (survey, _) = self.check(action, each).await;
         let conditions = survey.conditions();
         let mut witness = with_marker(survey.witness, &self.gate);
         if !survey.old_ids.is_empty() {
@@ -73,8 +79,7 @@ impl Rejoin {
     }
 
     pub(super) async fn preflight(&self, action: &Action, each: Duration) -> Preflight {
-        let Survey { mut preflight, waits, doubts, .. } =
-            self.check(&mut *self.membership(action).await, action, each).await;
+        let Survey { mut preflight, waits, doubts, .. } = self.check(action, each).await.0;
         preflight.warnings.splice(0..0, waits.into_iter().map(|wait| wait.fact));
         preflight.warnings.extend(doubts);
         preflight

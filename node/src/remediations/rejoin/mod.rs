@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! check ─► stop ─► the old data goes aside ─► prepare ─► the gate opens ─► remove the old entries
-//!     ─► add ─► launch ─► promote ─► it takes part, and holds the cluster's data
+//!     ─► enter ─► it takes part, and holds the cluster's data
 //! ```
 //! * The cluster is not changed before the gate opens. After a crash, an unchanged marker therefore
 //!   shows that nothing here belongs to this rejoin.
@@ -14,7 +14,7 @@
 //!
 //! [`check`]: the preconditions. [`place`]: host, directory and marker. [`old_data`]: what is kept or
 //! deleted. [`steps`]: joining and undoing. [`verdict`]: the effect. A system supplies a
-//! [`Membership`].
+//! [`Joiner`].
 
 mod check;
 mod old_data;
@@ -24,7 +24,6 @@ mod steps;
 mod tests;
 mod verdict;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -33,13 +32,12 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 
 use self::place::empty_place_conditions;
-use super::declare::lineage::Lineage;
 use crate::action::{
     Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
     Parameters, Plan, Preflight, PrepareRefused, Prepared, plan_of,
 };
 use crate::host::GateConfig;
-use crate::member::membership::{Joins, Membership};
+use crate::member::membership::Joiner;
 
 const METHOD: &str = "method";
 
@@ -55,30 +53,17 @@ const PARAMETERS: Parameters = Parameters {
 
 /// The rejoin of this agent's member.
 #[derive(Debug)]
-pub(crate) struct Rejoin {
+struct Rejoin {
     /// The table of the system's adapter.
-    pub(crate) table: AdapterName,
-    pub(crate) member: String,
-    pub(crate) gate: GateConfig,
-    pub(crate) lineage: Lineage,
-    pub(crate) system: Box<dyn Joins>,
-}
-
-impl Rejoin {
-    /// Returns the adapter for `readmit` that also executes this rejoin.
-    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
-        let plain = ReadmitAdapter::new(&self.member, self.gate.clone());
-        Arc::new(ReadmitAdapter { rejoin: Some(self), ..plain })
-    }
-
-    async fn membership(&self, action: &Action) -> Box<dyn Membership + '_> {
-        self.system.membership(&self.gate, action.param("peer-url")).await
-    }
+    table: AdapterName,
+    member: String,
+    gate: GateConfig,
+    joiner: Joiner,
 }
 
 /// The adapter that readmits this agent's member.
 #[derive(Debug)]
-pub(crate) struct ReadmitAdapter {
+pub struct ReadmitAdapter {
     member: String,
     gate: GateConfig,
     rejoin: Option<Rejoin>,
@@ -87,8 +72,15 @@ pub(crate) struct ReadmitAdapter {
 impl ReadmitAdapter {
     /// Creates the adapter for the agent beside `member`, whose system cannot join.
     #[must_use]
-    pub(crate) fn new(member: &str, gate: GateConfig) -> Self {
+    pub fn new(member: &str, gate: GateConfig) -> Self {
         Self { member: member.to_owned(), gate, rejoin: None }
+    }
+
+    /// Lets it also rejoin, with the primitives of the system in `table`.
+    #[must_use]
+    pub fn joining(self, table: AdapterName, joiner: Joiner) -> Self {
+        let (member, gate) = (self.member.clone(), self.gate.clone());
+        Self { rejoin: Some(Rejoin { table, member, gate, joiner }), ..self }
     }
 
     /// Returns the rejoin if the action asks for it.
@@ -191,11 +183,11 @@ impl Adapter for ReadmitAdapter {
     }
 
     fn device_time(&self, action: &Action) -> Duration {
-        self.rejoin_of(action).map_or(Duration::ZERO, |rejoin| rejoin.system.style().undo)
+        self.rejoin_of(action).map_or(Duration::ZERO, |rejoin| rejoin.joiner.undo)
     }
 
     fn copies(&self, _: Kind) -> bool {
-        self.rejoin.as_ref().is_some_and(|rejoin| rejoin.system.style().copies)
+        self.rejoin.as_ref().is_some_and(|rejoin| rejoin.joiner.copies)
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {

@@ -10,7 +10,7 @@ use super::Rejoin;
 use crate::action::Order;
 use crate::host::disk_identity::{REPLACING, entries, resolved};
 use crate::member::forensic::{REFUTED, STAGING};
-use crate::member::membership::Membership;
+use crate::member::membership::{Membership, OldData, Survey};
 use crate::reading::ended;
 
 impl Rejoin {
@@ -18,15 +18,17 @@ impl Rejoin {
     pub(super) async fn make_room(
         &self,
         system: &mut dyn Membership,
+        survey: &Survey,
         order: &Order,
     ) -> Result<String, String> {
-        let Some(copies) = system.take_data().await? else {
+        let OldData::SetAside { copies, .. } = &survey.old_data else {
             // The preconditions have found at most the remains of a failed start.
-            return self.clear(system).await.map(|()| "without data".to_owned());
+            return self.clear(survey).await.map(|()| "without data".to_owned());
         };
-        system.service()?.stop().await?;
+        survey.service.clone()?.stop().await?;
+        let reusable = system.hold_data().await?;
         let (proposal, within) = (&order.proposal, order.deadline + order.copy);
-        let old = if self.may_keep(system).await {
+        let old = if reusable.is_some_and(|(own, cluster)| self.may_keep(&own, &cluster)) {
             let copy = copies.keep(proposal, within).await;
             copy.map(|digest| format!("on its old data, with the copy {digest}"))
         } else {
@@ -39,21 +41,19 @@ impl Rejoin {
         old.map_err(|why| format!("cannot keep the old data: {why}"))
     }
 
-    /// Returns whether the member may start on its old data.
-    async fn may_keep(&self, system: &mut dyn Membership) -> bool {
-        let last = self.lineage.agent.readings().and_then(|readings| readings.own());
-        let Some((last, (own, cluster))) = last.zip(system.reusable_data().await) else {
-            return false;
-        };
-        is_prefix(&own, &cluster, last.decided, self.lineage.declared())
+    /// Returns whether the member may start on its `own` data.
+    fn may_keep(&self, own: &Reading, cluster: &Reading) -> bool {
+        let lineage = &self.joiner.lineage;
+        let last = lineage.agent.readings().and_then(|readings| readings.own());
+        last.is_some_and(|last| is_prefix(own, cluster, last.decided, lineage.declared()))
     }
 
     /// Kills the member and empties its directories. Quorate's files go last, so that an interrupted wipe
     /// is still known as an unfinished join.
-    pub(super) async fn clear(&self, system: &mut dyn Membership) -> Result<(), String> {
-        system.service()?.kill().await?;
+    pub(super) async fn clear(&self, survey: &Survey) -> Result<(), String> {
+        survey.service.clone()?.kill().await?;
         let own = self.gate.directory.as_deref().map(resolved);
-        for directory in system.other_directories().into_iter().chain(own) {
+        for directory in survey.other_directories.iter().cloned().chain(own) {
             empty(&directory)
                 .map_err(|error| format!("cannot write to {}: {error}", directory.display()))?;
         }

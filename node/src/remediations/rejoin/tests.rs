@@ -1,6 +1,7 @@
 //! The procedure over a fake system, whose member is a process that sleeps.
 
 use std::fs;
+use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
@@ -9,11 +10,15 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::*;
+use crate::action::step::Step;
 use crate::action::{Precondition, Witness};
 use crate::host::{ProcessConfig, Supervisor};
-use crate::member::membership::{Entry, JoinStyle, OldData, Promotion, Standing, Step, Survey};
+use crate::member::membership::{
+    Compared, Entry, Goal, Joins, Membership, OldData, Promotion, Standing, Survey,
+};
 use crate::member::service::Service;
 use crate::member::stop_check::Remains;
+use crate::observe::lineage::Lineage;
 
 const OLD: u64 = 1;
 const NEW: u64 = 2;
@@ -31,7 +36,6 @@ struct State {
 
 #[derive(Debug, Clone)]
 struct FakeSystem {
-    promotion: Promotion,
     gate: GateConfig,
     service: Service,
     state: watch::Sender<State>,
@@ -52,74 +56,57 @@ impl FakeSystem {
         self.state.send_modify(|state| change(&mut state.listed));
         Ok(())
     }
+
+    fn may_vote(&self) -> bool {
+        self.state.borrow().listed.contains(&Entry { id: NEW, votes: true })
+    }
 }
 
 #[async_trait]
 impl Joins for FakeSystem {
-    fn style(&self) -> JoinStyle {
-        JoinStyle {
-            promotion: self.promotion,
-            copies: false,
-            undo: Duration::ZERO,
-            patience: SHORT,
-        }
-    }
-
-    async fn membership(&self, _: &GateConfig, _: Option<&str>) -> Box<dyn Membership + '_> {
-        Box::new(self.clone())
+    async fn survey(
+        &self,
+        _: &GateConfig,
+        _: Option<&str>,
+        _: Duration,
+    ) -> (Survey, Box<dyn Membership + '_>) {
+        let preflight = Preflight::new(vec![Precondition::check("has-leader", true, "n1")]);
+        let old_data = OldData::Refused { is_vacant: None };
+        // Only the lists after the gate has opened are recorded, and can fail.
+        let is_open = self.path(".quorate-identity").exists();
+        let asked = if is_open { self.call("list", |_| {}).await } else { Ok(()) };
+        let survey = Survey {
+            donor: Some("n1".to_owned()),
+            old_ids: vec![OLD],
+            listed: asked.map(|()| self.state.borrow().listed.clone()),
+            may_vote: self.may_vote(),
+            ..Survey::new(preflight, Witness::default(), old_data, Ok(self.service.clone()))
+        };
+        (survey, Box::new(self.clone()))
     }
 }
 
 #[async_trait]
 impl Membership for FakeSystem {
-    async fn survey(&mut self, _: Duration) -> Survey {
-        let preflight = Preflight::new(vec![Precondition::check("has-leader", true, "n1")]);
-        let old_data = OldData::Refused { is_vacant: None };
-        let survey = Survey::new(preflight, Witness::default(), old_data);
-        Survey { donor: Some("n1".to_owned()), old_ids: vec![OLD], ..survey }
-    }
-
-    fn service(&self) -> Result<Service, String> {
-        Ok(self.service.clone())
-    }
-
-    async fn prepare(&mut self, _: Step<'_>) -> Result<(), String> {
+    async fn prepare(&mut self, _: &Step) -> Result<(), String> {
         self.call("prepare", |_| {}).await
-    }
-
-    async fn list(&mut self) -> Result<Vec<Entry>, String> {
-        self.call("list", |_| {}).await?;
-        Ok(self.state.borrow().listed.clone())
     }
 
     async fn remove(&mut self, id: u64, _: Instant) -> Result<(), String> {
         self.call(if id == OLD { "remove-old" } else { "remove-new" }, Vec::clear).await
     }
 
-    async fn add(&mut self, _: Step<'_>) -> Result<(), String> {
-        self.call("add", |listed| listed.push(Entry { id: NEW, votes: false })).await
-    }
-
-    async fn launch(&mut self, _: Step<'_>) -> Result<(), String> {
+    async fn enter(&mut self, _: &Step) -> Result<(), String> {
+        self.call("add", |listed| listed.push(Entry { id: NEW, votes: false })).await?;
         self.call("launch", |_| {}).await?;
         fs::write(self.path("log"), "entries").unwrap();
-        self.service.start().await
-    }
-
-    async fn promote(&mut self, _: Step<'_>) -> Result<(), String> {
+        self.service.start().await?;
         self.call("promote", |listed| listed[0].votes = true).await
     }
 
-    async fn may_vote(&mut self) -> bool {
-        self.state.borrow().listed.contains(&Entry { id: NEW, votes: true })
-    }
-
-    async fn standing(&mut self, _: &Prepared, _: Instant) -> Standing {
-        self.state.borrow().standing.clone()
-    }
-
-    async fn witness(&mut self) -> Witness {
-        Witness::default()
+    async fn compare(&mut self, _: Goal<'_>) -> Compared {
+        let standing = self.state.borrow().standing.clone();
+        Compared { standing, may_vote: self.may_vote(), witness: Witness::default() }
     }
 }
 
@@ -137,7 +124,7 @@ fn readmission(directory: &std::path::Path, more: &[&str]) -> Action {
 struct Case {
     _base: tempfile::TempDir,
     system: FakeSystem,
-    adapter: Arc<dyn Adapter>,
+    adapter: ReadmitAdapter,
     prepared: Prepared,
 }
 
@@ -154,12 +141,18 @@ impl Case {
         let listed = vec![Entry { id: OLD, votes: true }];
         let state = State { listed, standing, failing: failing.to_vec(), calls: Vec::new() };
         let state = watch::Sender::new(state);
-        let system = FakeSystem { promotion, gate: gate.clone(), service, state };
+        let system = FakeSystem { gate: gate.clone(), service, state };
         let table: AdapterName = "fake".parse().unwrap();
         let plan = plan_of(&table, &action);
-        let (member, lineage) = ("n2".to_owned(), Lineage::default());
-        let rejoin = Rejoin { table, member, gate, lineage, system: Box::new(system.clone()) };
-        let adapter = rejoin.adapter();
+        let joiner = Joiner {
+            system: Arc::new(system.clone()),
+            lineage: Lineage::default(),
+            promotion,
+            copies: false,
+            undo: Duration::ZERO,
+            patience: SHORT,
+        };
+        let adapter = ReadmitAdapter::new("n2", gate).joining(table, joiner);
         let prepared = adapter.prepare(&action, &plan, SHORT).await.unwrap();
         Self { _base: base, system, adapter, prepared }
     }
@@ -278,7 +271,7 @@ async fn an_interrupted_join_leaves_an_old_voter_that_its_witness_does_not_name(
     assert_eq!(case.calls(), "list+", "a second list would show the voter as new");
     case.system.state.send_modify(|state| (state.failing, state.calls) = (vec![], vec![]));
     case.adapter.clean_up(&case.prepared).await;
-    assert_eq!(case.calls(), "list+ list+");
+    assert_eq!(case.calls(), "list+", "nothing is removed");
     assert!(!case.system.path(".quorate-identity").exists(), "it is undone");
 }
 

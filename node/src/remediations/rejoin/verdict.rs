@@ -9,9 +9,10 @@ use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 
 use super::Rejoin;
+use super::check::EACH;
 use super::place::has_opened_gate;
 use crate::action::{MeasuredEffect, Prepared};
-use crate::member::membership::{Membership, Promotion, Standing};
+use crate::member::membership::{Compared, Goal, Membership, Promotion, Standing, Survey};
 use crate::member::wait::Wait;
 
 /// The pause between two measurements, each of which may scan all data on two members.
@@ -22,51 +23,56 @@ const LAST: Duration = Duration::from_secs(10);
 impl Rejoin {
     pub(super) async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
         let time = deadline - LAST.min(deadline / 2);
-        let end = Instant::now() + time.min(self.system.style().patience);
-        let mut system = self.membership(&prepared.action).await;
-        let (effect, difference) = match prepared.why_not() {
-            Some(_) => (Effect::Ineffective, "the join did not start".to_owned()),
-            None => self.judge(&mut *system, prepared, end).await,
-        };
-        if effect == Effect::Effective {
-            system.adopt_history(&prepared.witness).await;
+        let end = Instant::now() + time.min(self.joiner.patience);
+        let (survey, mut system) = self.survey(&prepared.action, EACH).await;
+        if prepared.why_not().is_some() {
+            let (effect, difference) = (Effect::Ineffective, "the join did not start".to_owned());
+            return MeasuredEffect { effect, after: survey.witness, difference };
         }
-        MeasuredEffect { effect, after: system.witness().await, difference }
+        self.judge(&mut *system, &survey, prepared, end).await
+    }
+
+    pub(super) fn goal<'a>(&self, prepared: &'a Prepared, end: Instant) -> Goal<'a> {
+        let is_marked = has_opened_gate(&self.gate, prepared);
+        Goal { before: &prepared.witness, key: prepared.plan.digest, is_marked, end }
     }
 
     /// Measures the member until its effect is certain, or until `end`.
     pub(super) async fn judge(
         &self,
         system: &mut dyn Membership,
+        survey: &Survey,
         prepared: &Prepared,
         end: Instant,
-    ) -> (Effect, String) {
+    ) -> MeasuredEffect {
         loop {
-            let so_far = match system.standing(prepared, end).await {
-                Standing::Serves(_) | Standing::Behind(_)
-                    if !has_opened_gate(&self.gate, prepared) =>
-                {
+            let goal = self.goal(prepared, end);
+            let Compared { standing, may_vote, witness } = system.compare(goal).await;
+            let found = |effect, difference| MeasuredEffect { effect, after: witness, difference };
+            let (effect, why) = match standing {
+                Standing::Serves(_) | Standing::Behind(_) if !goal.is_marked => {
                     let why = "it participates, but this rejoin has not marked its data directory";
                     // Only a member list shows that this is a voter of the right cluster.
-                    if self.system.style().promotion == Promotion::Unlisted {
-                        return (Effect::Ineffective, why.to_owned());
+                    if self.joiner.promotion == Promotion::Unlisted {
+                        return found(Effect::Ineffective, why.to_owned());
                     }
                     (Effect::Inconclusive, why.to_owned())
                 }
-                Standing::Serves(fact) => return (Effect::Effective, fact),
-                Standing::Apart(why) => return (Effect::Ineffective, why),
+                Standing::Serves(fact) => return found(Effect::Effective, fact),
+                Standing::Apart(why) => return found(Effect::Ineffective, why),
                 Standing::Outside(why) => (Effect::Ineffective, why),
                 Standing::Behind(why) | Standing::Unknown(why) => (Effect::Inconclusive, why),
             };
-            if let Ok(service) = system.service()
+            if !may_vote
+                && let Ok(service) = &survey.service
                 && !service.is_starting_or_running().await
-                && !system.may_vote().await
             {
-                return (Effect::Ineffective, format!("{} does not run; see its log", self.member));
+                let why = format!("{} does not run; see its log", self.member);
+                return found(Effect::Ineffective, why);
             }
             // A measurement that began at `end` would overrun it.
             if !Wait::until(end - AGAIN, AGAIN).again().await {
-                return so_far;
+                return found(effect, why);
             }
         }
     }

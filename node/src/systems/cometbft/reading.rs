@@ -14,7 +14,7 @@ use quorate_proto::pb::v1::HostCheck;
 use super::CometAdapter;
 use super::settings::Settings;
 use super::snapshot::{Look, Snapshot};
-use crate::action::{LIMIT, MemberReader};
+use crate::action::{FileGroup, LIMIT, MemberReader, Symptom};
 
 /// The blocks by which a node may trail, because nodes are not asked at one instant.
 const LAG_MAX: u32 = 2;
@@ -63,11 +63,17 @@ impl MemberReader for CometAdapter {
         Ok(reading)
     }
 
-    async fn signing_files(&self, deadline: Duration) -> Result<Vec<PathBuf>, String> {
+    async fn files(&self, group: FileGroup, deadline: Duration) -> Result<Vec<PathBuf>, String> {
+        if group != FileGroup::Signing {
+            return Ok(Vec::new());
+        }
         self.signing.files(self.own.key.is_some(), deadline / 2).await
     }
 
-    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        if symptom != Symptom::Stopped {
+            return None;
+        }
         let read = self.agent.readings().and_then(|it| it.own()?.reading.position);
         let signed = self.signing.read(deadline / 2).await.map(|(_, height)| height);
         self.halts.of_stopped(read.max(signed)?, deadline / 2).await

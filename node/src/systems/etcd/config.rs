@@ -125,6 +125,8 @@ fn assemble(etcd: EtcdAdapter, permits: PermitOffers, restores: Restores) -> Arc
         reader: Some(etcd.clone()),
         cluster: Some(etcd.clone()),
         restarts: Some(etcd.clone()),
+        snapshots: Some(etcd.clone()),
+        joins: Some(etcd.joiner()),
         rehearsal: Some(etcd.clone()),
         procedures: vec![declaration.adapter(), etcd.own_actions().adapter()],
         ..System::default()

@@ -24,7 +24,9 @@ use crate::action::alone::{
     AloneSettings, Attempt, Depth, Flaw, Footprint, Liveness, Occasion, Request, Seen, StartAlone,
     WitnessKeys, restores,
 };
-use crate::action::{Measure, MemberReader, PREFLIGHT_MAX, Preflight, PrepareRefused, Witness};
+use crate::action::{
+    DiskRead, Measure, MemberReader, PREFLIGHT_MAX, Preflight, PrepareRefused, Witness,
+};
 
 const POLL: Duration = Duration::from_millis(50);
 /// The timeout of a call that may include a login.
@@ -56,7 +58,7 @@ pub(super) fn alone_settings() -> AloneSettings {
 impl EtcdAdapter {
     /// Reads the copy in a sandbox, and fails if it has no data.
     async fn read_copy(&self) -> Result<Reading, String> {
-        let disk = MemberReader::read_disk(self, PREFLIGHT_MAX).await?;
+        let disk = MemberReader::read_disk(self, DiskRead::Whole, PREFLIGHT_MAX).await?;
         if disk.position.unwrap_or(0) == 0 {
             let empty = || format!("{} holds no data", self.copies.data_dir.display());
             return Err(disk.problem.unwrap_or_else(empty));

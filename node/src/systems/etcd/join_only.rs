@@ -113,6 +113,10 @@ impl JoinFile {
         Self(directory.join(FILE))
     }
 
+    pub(super) fn path(self) -> PathBuf {
+        self.0
+    }
+
     /// Returns etcd's `initial-cluster`, or `None` if no join is under way.
     pub(super) fn read(&self) -> io::Result<Option<String>> {
         let Some(bytes) = file::read_optional(&self.0, BYTES_MAX)? else { return Ok(None) };

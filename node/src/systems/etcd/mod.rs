@@ -56,7 +56,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{AdapterName, MemberId};
+use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
@@ -67,13 +67,11 @@ use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::alone::Liveness;
 use crate::action::role::ClusterView;
-use crate::action::{Action, Adapter, Measure, Observation, Parameter, Parameters, Snapshots};
-use crate::host::GateConfig;
+use crate::action::{Action, Measure, Observation, Parameter, Parameters};
 use crate::host::join::join_all;
 use crate::member::copies::Copies;
 use crate::member::service::Service;
 use crate::observe::lineage::Lineage;
-use crate::remediations::rejoin::Rejoin;
 use crate::transport::Access;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -294,14 +292,5 @@ impl ClusterView for EtcdAdapter {
         if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
             self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
         }
-    }
-
-    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
-        let (member, lineage) = (self.member.clone(), self.lineage.clone());
-        Some(Rejoin { table, member, gate, lineage, system: Box::new(self.clone()) }.adapter())
     }
 }

@@ -24,7 +24,7 @@ use super::store::Summary;
 use super::trouble::Alarm;
 use super::wal::Unapplied;
 use super::{EtcdAdapter, POSITION, wal};
-use crate::action::{DiskError, MemberReader, Preflight};
+use crate::action::{DiskError, DiskRead, FileGroup, MemberReader, Preflight, Symptom};
 
 /// Returns a trouble as the sentence that older programs show.
 fn sentence(trouble: &Trouble) -> String {
@@ -100,46 +100,49 @@ impl MemberReader for EtcdAdapter {
         Ok(reading)
     }
 
-    async fn diagnose(&self, _deadline: Duration) -> Option<Trouble> {
-        if let found @ Some(_) = Box::pin(self.missing_peers()).await {
-            return found;
+    async fn diagnose(&self, symptom: Symptom, _: Duration) -> Option<Trouble> {
+        match symptom {
+            Symptom::Unwell => {
+                if let found @ Some(_) = Box::pin(self.missing_peers()).await {
+                    return found;
+                }
+                // The refusal may be old, and any trouble counts as a sign of life.
+                let refused = self.refused_login()?;
+                self.own.answers(POSITION).await.then_some(refused)
+            }
+            Symptom::Stopped => Box::pin(self.removal()).await,
+            Symptom::FailedStart => Box::pin(self.damaged_wal()).await,
         }
-        // The refusal may be old, and any trouble counts as a sign of life.
-        let refused = self.refused_login()?;
-        self.own.answers(POSITION).await.then_some(refused)
-    }
-
-    async fn start_obstacle(&self, _deadline: Duration) -> Option<Trouble> {
-        Box::pin(self.removal()).await
-    }
-
-    async fn explain_failed_start(&self, _deadline: Duration) -> Option<Trouble> {
-        Box::pin(self.damaged_wal()).await
-    }
-
-    async fn certificates(&self) -> Vec<PathBuf> {
-        let mut files = self.settings().await.map(|it| it.certificates()).unwrap_or_default();
-        files.extend(self.etcdctl.file("certificate"));
-        files.sort();
-        files.dedup();
-        files
     }
 
     async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
         Box::pin(self.find_limits(deadline)).await
     }
 
-    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
-        let log = self.separate_wal_dir().await;
-        [self.copies.data_dir.clone()].into_iter().chain(log).collect()
+    async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(match group {
+            FileGroup::Data => {
+                let log = self.separate_wal_dir().await;
+                [self.copies.data_dir.clone()].into_iter().chain(log).collect()
+            }
+            FileGroup::Certificates => {
+                let mut files =
+                    self.settings().await.map(|it| it.certificates()).unwrap_or_default();
+                files.extend(self.etcdctl.file("certificate"));
+                files.sort();
+                files.dedup();
+                files
+            }
+            FileGroup::Signing => Vec::new(),
+        })
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        Ok(self.disk_reading().await?.reading)
-    }
-
-    async fn identify_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        Ok(self.disk_reading_by(wal::skim_beyond).await?.reading)
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        match of {
+            DiskRead::Whole => Ok(self.disk_reading().await?.reading),
+            DiskRead::ForStart => Ok(self.disk_reading_by(wal::skim_beyond).await?.reading),
+            DiskRead::Copy(_) | DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+        }
     }
 }
 

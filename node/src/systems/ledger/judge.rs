@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::id::Digest;
 
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch};
-use super::{Change, LedgerAdapter, Precondition, Prepared};
+use super::{Change, LedgerAdapter, Precondition};
 use crate::action::Witness;
 
 /// Live voters after the change are a majority of the voters after it.
@@ -119,7 +120,7 @@ impl LedgerAdapter {
     pub(super) async fn serves(
         &self,
         member: &str,
-        prepared: &Prepared,
+        of: (Digest, &Witness),
         now: &Cluster<'_>,
         comparison: &mut Comparison,
     ) -> Result<(), String> {
@@ -132,7 +133,7 @@ impl LedgerAdapter {
         let source = source.filter(|_| leader.0.member == member).unwrap_or(leader);
         comparison.all(source, new).await.map_err(Mismatch::into_text)?;
         let Some(declare) = &self.declare else { return Ok(()) };
-        match self.takes_a_write(declare, prepared, now, &[&leader.0.member, member]).await {
+        match self.takes_a_write(declare, of, now, &[&leader.0.member, member]).await {
             (Effect::Effective, _) => Ok(()),
             (_, why) => Err(why),
         }

@@ -31,13 +31,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::{AdapterName, ProposalId};
+use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
 
 use self::cluster::{Cluster, Node, Vault, ask};
 pub(crate) use self::config::build;
 use self::declare::Declare;
-use self::declare::join::JoiningLedger;
 use self::judge::{diverged, done, floor, lost, stopped_first};
 use self::preflight::check_catch_up;
 use self::recover::{Copier, differs};
@@ -47,14 +46,11 @@ use crate::action::{
     Action, Adapter, Description, Execution, Interruption, MeasuredEffect, Observation, Order,
     Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared,
 };
-use crate::host::GateConfig;
 use crate::member::footprint::Footprint;
 use crate::member::service::Service;
 use crate::member::text::list;
 use crate::member::wait::Wait;
 use crate::observe::own_ids::OwnIds;
-use crate::remediations::declare::lineage::Lineage;
-use crate::remediations::rejoin::Rejoin;
 
 const NODE_ID: &str = "the node's id, as reported by GetNodeInfo";
 const EACH_ID: &str =
@@ -272,7 +268,14 @@ impl LedgerAdapter {
             );
         }
         if let Change::Add { .. } = wanted
-            && let Err(why) = self.serves(member(&prepared.action), prepared, now, comparison).await
+            && let Err(why) = self
+                .serves(
+                    member(&prepared.action),
+                    (prepared.plan.digest, &prepared.witness),
+                    now,
+                    comparison,
+                )
+                .await
         {
             return (Effect::Ineffective, why);
         }
@@ -341,7 +344,13 @@ impl Adapter for LedgerAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), restarts: Some(self), reader: Some(self), ..Roles::default() }
+        Roles {
+            cluster: Some(self),
+            restarts: Some(self),
+            joins: self.joiner(),
+            reader: Some(self),
+            ..Roles::default()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -453,11 +462,5 @@ impl ClusterView for LedgerAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         let says = self.own_status(deadline).await.ok()?;
         (says.is_member() && says.emptied().is_none()).then(|| says.position())
-    }
-
-    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
-        let system = JoiningLedger(self.clone(), self.declare.clone()?);
-        let (member, lineage) = (self.member.clone(), Lineage::default());
-        Some(Rejoin { table, member, gate, lineage, system: Box::new(system) }.adapter())
     }
 }

@@ -15,7 +15,7 @@ use quorate_proto::shell;
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
 use super::preflight::{EXPORT, too_long_for_new_node};
-use crate::action::{DiskError, MemberReader, Unsaved};
+use crate::action::{Cutoff, DiskError, DiskRead, MemberReader, Symptom, Unsaved};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
 use crate::observe::own_ids::history_of;
@@ -72,13 +72,20 @@ impl MemberReader for LedgerAdapter {
         Ok(reading)
     }
 
-    async fn read_unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
+    async fn read_unsaved(&self, cutoff: Cutoff, deadline: Duration) -> Option<Unsaved> {
+        if cutoff == Cutoff::Copy {
+            return None;
+        }
+        let stops = cutoff == Cutoff::Stop;
         Box::pin(self.unsaved(stops, deadline)).await
     }
 
     /// Only a disk without data has a position. Version A discards its state at a start, and version B
     /// finds its heights only by executing its write-ahead log.
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        if !of.is_own() {
+            return Err(DiskError::Unsupported(None));
+        }
         let directory = self.directory.clone().ok_or(DiskError::Unsupported(None))?;
         let failed = format!("cannot list {}", directory.display());
         let names = blocking::run(move || disk_identity::entries(&directory)).await;
@@ -98,7 +105,10 @@ impl MemberReader for LedgerAdapter {
         Err(DiskError::Unsupported(Some("only a start of the Ledger gives its heights".to_owned())))
     }
 
-    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        if symptom != Symptom::Stopped {
+            return None;
+        }
         let why = too_long_for_new_node(&self.ask(deadline / 2).await.witness())?;
         Trouble::new(cause::CANNOT_REJOIN, format!("it cannot come back: {why}"), EXPORT)
     }
@@ -106,7 +116,12 @@ impl MemberReader for LedgerAdapter {
     async fn was_started(&self) -> Option<bool> {
         // Only an empty directory gives a position.
         self.directory.as_ref()?;
-        Some(self.read_disk(Duration::ZERO).await.ok().is_none_or(|disk| disk.position.is_none()))
+        Some(
+            self.read_disk(DiskRead::Whole, Duration::ZERO)
+                .await
+                .ok()
+                .is_none_or(|disk| disk.position.is_none()),
+        )
     }
 }
 

@@ -16,7 +16,7 @@ use super::nodes::{LAG_MAX, Tip};
 use super::traffic::Traffic;
 use super::{NeoAdapter, consensus_log};
 use crate::action::chain::missed_max;
-use crate::action::{DiskError, LIMIT, MemberReader};
+use crate::action::{DiskError, DiskRead, FileGroup, LIMIT, MemberReader};
 use crate::host::patience;
 
 pub(super) const NO_BLOCK: &str = "its JSON-RPC gives no newest block";
@@ -93,14 +93,20 @@ impl MemberReader for NeoAdapter {
         checks
     }
 
-    async fn signing_files(&self, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
+    async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        if group != FileGroup::Signing {
+            return Ok(Vec::new());
+        }
         // neo-go keeps no record of what it has signed.
         let Some(context) = self.context.clone() else { return Ok(Vec::new()) };
         let path = blocking::run(move || context.path()).await.map_err(|why| why.to_string())?;
         Ok(vec![path?])
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        if !of.is_own() {
+            return Err(DiskError::Unsupported(None));
+        }
         let files = self.files.clone().ok_or(DiskError::Unsupported(None))?;
         blocking::run(move || files.read_database()).await.map_err(|why| why.to_string())?
     }

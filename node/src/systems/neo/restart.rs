@@ -157,6 +157,9 @@ impl NeoAdapter {
         let diagnosis = self.diagnose(&chain, height).await;
         let (running, by) = self.method(&diagnosis, &config).map_err(StepError::Refused)?;
         if by == RestartBy::Signal {
+            // It may have committed during the survey, and this path freezes nothing.
+            Precondition::require(&[self.not_committed(height).await])
+                .map_err(StepError::Refused)?;
             return self.signal(running).await;
         }
         let target = match diagnosis.stall.cure() {

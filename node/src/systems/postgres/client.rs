@@ -8,7 +8,7 @@ use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::shell;
 use zeroize::Zeroizing;
 
-use crate::action::Order;
+use crate::action::step::Step;
 use crate::host::program::{Program, locate};
 use crate::observe::agent_state::AgentState;
 use crate::transport::secret;
@@ -171,10 +171,10 @@ impl Client {
         &self,
         member: &MemberId,
         sql: &str,
-        order: &Order,
+        step: &Step,
     ) -> Result<String, String> {
         let psql = self.psql(member)?.with_input(sql);
-        psql.succeeds_for(order).await.map_err(|why| format!("{member}: {why}"))
+        psql.succeeds_in(step).await.map_err(|why| format!("{member}: {why}"))
     }
 
     /// Changes a setting durably, and reloads the configuration.
@@ -182,7 +182,7 @@ impl Client {
         &self,
         member: &MemberId,
         (name, value): (&str, &str),
-        order: &Order,
+        step: &Step,
     ) -> Result<(), String> {
         // While ALTER SYSTEM is forbidden, PostgreSQL lets tools edit its file under a running server.
         let filter = format!(
@@ -195,6 +195,6 @@ impl Client {
             literal(value),
             piped(&format!("{name} = {}", quoted(value)), &filter, AUTO_CONF)
         );
-        self.change(member, &sql, order).await.map(drop)
+        self.change(member, &sql, step).await.map(drop)
     }
 }

@@ -10,7 +10,7 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 
 use super::wal::{self, WalFiles};
-use crate::action::{DiskError, MemberReader};
+use crate::action::{DiskError, DiskRead, FileGroup, MemberReader, ReaderStyle};
 use crate::probe::{Presence, Probe};
 use crate::profile::SETUP_FILE;
 
@@ -49,27 +49,14 @@ pub(super) async fn directories(data_dir: &Path) -> Vec<PathBuf> {
     [vec![data_dir.to_owned()], linked.unwrap_or_default()].concat()
 }
 
-struct Folder(PathBuf);
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl WalFiles for Folder {
-    async fn names(&mut self) -> Result<Vec<String>, String> {
-        let names = at(&self.0, names).await?;
-        Ok(names.into_iter().filter_map(|name| name.into_string().ok()).collect())
-    }
-
-    async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
-        at(&self.0.join(name), move |path| {
-            let mut file = match fs::File::open(path) {
-                Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-                opened => opened?,
-            };
-            file.seek(SeekFrom::Start(offset))?;
-            quorate_platform::file::read_from(file.take(length), length)
-        })
-        .await
-    }
+/// Reads at most `length` bytes of a file. A missing one is empty.
+pub(super) fn read_part(path: &Path, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+    let mut file = match fs::File::open(path) {
+        Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        opened => opened?,
+    };
+    file.seek(SeekFrom::Start(offset))?;
+    quorate_platform::file::read_from(file.take(length), length)
 }
 
 /// Returns whether a folder with these entries holds no data.
@@ -80,13 +67,18 @@ fn is_empty(entries: &[std::ffi::OsString]) -> bool {
 /// Refuses a data directory that is missing or empty. One that this agent cannot list may hold data.
 pub(super) async fn require_data(data_dir: &Path) -> Result<(), String> {
     if at(data_dir, names).await.is_ok_and(|entries| is_empty(&entries)) {
-        return Err(format!(
-            "{} holds no data; mount its volume, or copy the primary's data with `pg_basebackup -R` \
-             or with `sh {SETUP_FILE} standby` as `quorate status` prints it, and propose this again",
-            data_dir.display()
-        ));
+        return Err(no_data(data_dir));
     }
     Ok(())
+}
+
+/// Returns the reason not to start on an empty data directory.
+pub(super) fn no_data(data_dir: &Path) -> String {
+    format!(
+        "{} holds no data; mount its volume, or copy the primary's data with `pg_basebackup -R` \
+         or with `sh {SETUP_FILE} standby` as `quorate status` prints it, and propose this again",
+        data_dir.display()
+    )
 }
 
 /// Returns whether a server has run on a data directory; `None` if that cannot be listed. Every start
@@ -104,7 +96,7 @@ pub(super) async fn read(data_dir: &Path) -> Result<Reading, String> {
     let mut reading = Reading::default();
     let is_standby = entries.iter().any(|name| name == STANDBY_SIGNAL);
     reading.role = Some(if is_standby { Role::Follower } else { Role::Writer });
-    let mut files = Folder(data_dir.join("pg_wal"));
+    let mut files = WalFiles::Folder(data_dir.join("pg_wal"));
     match wal::end(&mut files).await {
         Ok(end) => {
             reading.position = Some(end.position);
@@ -141,24 +133,24 @@ impl MemberReader for DirectoryReader {
         Ok(reading)
     }
 
-    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
-        directories(&self.data_dir).await
+    async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(if group == FileGroup::Data { directories(&self.data_dir).await } else { Vec::new() })
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        Ok(read(&self.data_dir).await?)
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        match of {
+            DiskRead::Whole | DiskRead::ForStart => Ok(read(&self.data_dir).await?),
+            DiskRead::Copy(folder) => Ok(read(folder).await?),
+            DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+        }
     }
 
-    fn replication(&self) -> Option<Replication> {
-        Some(Replication::Primary)
+    fn style(&self) -> ReaderStyle {
+        ReaderStyle { replication: Some(Replication::Primary), ..ReaderStyle::default() }
     }
 
     async fn was_started(&self) -> Option<bool> {
         was_started(&self.data_dir).await
-    }
-
-    async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
-        read(folder).await
     }
 }
 
@@ -183,7 +175,10 @@ mod tests {
         let probe = "postgres://127.0.0.1:5432".parse().unwrap();
         let reader = DirectoryReader { data_dir: data.path().to_owned(), probe };
         let expected = [data.path().to_owned(), wal.path().canonicalize().unwrap()];
-        assert_eq!(reader.directories(Duration::ZERO).await, expected);
+        assert_eq!(
+            reader.files(FileGroup::Data, Duration::ZERO).await.unwrap_or_default(),
+            expected
+        );
     }
 
     #[tokio::test]

@@ -2,17 +2,19 @@
 
 use quorate_attest::id::MemberId;
 
-use super::server::State;
+use super::synchronous::SynchronousSet;
+use crate::member::replication::Status;
 
 /// Returns the warnings for the promotion of `next`. `states` has the standbys, and the primary if it answers.
 pub(super) fn warnings(
     members: &[MemberId],
-    states: &[(&MemberId, State)],
-    (next, standbys): (&MemberId, &[&MemberId]),
+    states: &[(&MemberId, &Status)],
+    next: &MemberId,
 ) -> Vec<String> {
     let mut warnings = Vec::new();
-    for (member, set) in
-        states.iter().filter_map(|(it, state)| Some((it, state.synchronous_set()?)))
+    for (member, set) in states
+        .iter()
+        .filter_map(|(it, state)| Some((it, SynchronousSet::parse(&state.synchronous)?)))
     {
         if let Some(name) = set.stranger(members) {
             warnings.push(format!(
@@ -25,30 +27,29 @@ pub(super) fn warnings(
     let Some((_, promoted)) = states.iter().find(|(member, _)| *member == next) else {
         return warnings;
     };
-    let primary = states.iter().find(|(member, _)| !standbys.contains(member));
-    if let Some((primary, _)) = primary.filter(|(_, it)| it.awaited() > promoted.awaited()) {
+    let standbys = Vec::from_iter(states.iter().filter(|(_, state)| !state.is_primary()));
+    let primary = states.iter().find(|(_, state)| state.is_primary());
+    if let Some((primary, _)) = primary.filter(|(_, it)| it.awaited > promoted.awaited) {
         warnings.push(format!(
             "once promoted, {next} would wait for fewer standbys than {primary} does; give it the \
              same synchronous_standby_names and synchronous_commit"
         ));
     }
-    if promoted.awaited() >= standbys.len() {
+    if promoted.awaited >= standbys.len() {
         warnings.push(format!(
             "once promoted, {next} would have too few standbys to commit; bring one back, or lower \
              its synchronous_standby_names"
         ));
     }
     // Any standby without a delay may be the one that is promoted.
-    let of_standbys = states.iter().filter(|(member, _)| standbys.contains(member));
-    let (delayed, prompt): (Vec<_>, Vec<_>) =
-        of_standbys.partition(|(_, state)| state.is_delayed());
-    if prompt.len() <= promoted.awaited() {
-        warnings.extend(delayed.iter().map(|(member, state)| {
+    let delayed =
+        Vec::from_iter(standbys.iter().filter_map(|(it, state)| Some((it, state.delay.as_ref()?))));
+    if standbys.len() - delayed.len() <= promoted.awaited {
+        warnings.extend(delayed.iter().map(|(member, delay)| {
             format!(
                 "a failover would make {member} replay all its WAL at once, despite its \
-                 recovery_min_apply_delay of {}, and commits would wait for that; add a standby \
-                 without a delay",
-                state.delay
+                 recovery_min_apply_delay of {delay}, and commits would wait for that; add a standby \
+                 without a delay"
             )
         }));
     }

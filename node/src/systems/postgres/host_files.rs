@@ -8,7 +8,7 @@ use std::{fs, io};
 use quorate_platform::file;
 
 use super::disk::{STANDBY_SIGNAL, at, linked_directories, names};
-use crate::action::Order;
+use crate::action::step::Step;
 use crate::host::program::Program;
 
 /// The entries of a data directory that are the cluster's data, or describe its recovery.
@@ -32,30 +32,30 @@ impl<'a> HostFiles<'a> {
     }
 
     /// Completes a rewind that was interrupted, unless an operator has made a new standby since.
-    pub(super) async fn finish_earlier(&self, order: &Order) -> Result<(), String> {
+    pub(super) async fn finish_earlier(&self, step: &Step) -> Result<(), String> {
         match (self.saved.exists(), self.data_dir.join(STANDBY_SIGNAL).exists()) {
             (false, _) => Ok(()),
-            (true, false) => self.put_back(order).await,
+            (true, false) => self.put_back(step).await,
             (true, true) => self.discard().await,
         }
     }
 
     /// Moves the files to the agent's data directory.
-    pub(super) async fn set_aside(&self, order: &Order) -> Result<(), String> {
+    pub(super) async fn set_aside(&self, step: &Step) -> Result<(), String> {
         at(&self.partial, |path| {
             remove(path)?;
             std::os::unix::fs::DirBuilderExt::mode(&mut fs::DirBuilder::new(), 0o700).create(path)
         })
         .await?;
-        copy(self.data_dir, &self.partial, order).await?;
+        copy(self.data_dir, &self.partial, step).await?;
         rename(&self.partial, &self.saved).await?;
         self.clear().await
     }
 
     /// Replaces the primary's files with the saved ones.
-    pub(super) async fn put_back(&self, order: &Order) -> Result<(), String> {
+    pub(super) async fn put_back(&self, step: &Step) -> Result<(), String> {
         self.clear().await?;
-        copy(&self.saved, self.data_dir, order).await?;
+        copy(&self.saved, self.data_dir, step).await?;
         self.discard().await
     }
 
@@ -82,10 +82,10 @@ fn own_entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Copies the host's entries durably, with their modes and links.
-async fn copy(from: &Path, to: &Path, order: &Order) -> Result<(), String> {
+async fn copy(from: &Path, to: &Path, step: &Step) -> Result<(), String> {
     let entries = at(from, own_entries).await?;
     if !entries.is_empty() {
-        Program::new(["cp", "-a", "--"]).args(entries).args([to]).succeeds_for(order).await?;
+        Program::new(["cp", "-a", "--"]).args(entries).args([to]).succeeds_in(step).await?;
     }
     at(to, |folder| Ok(rustix::fs::syncfs(fs::File::open(folder)?)?)).await
 }

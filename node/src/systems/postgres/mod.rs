@@ -35,13 +35,14 @@ use self::client::{Client, split};
 use self::own::Own;
 use crate::action::Adapter;
 use crate::host::program::Program;
+use crate::member::last_copy::{self, Discardable};
+use crate::member::replication::{Demotion, Group};
+use crate::member::route::{Route, RouteTable};
 use crate::member::service::{Manager, Service};
 use crate::member::site::Site;
 use crate::member::systemd_unit::MemberUnit;
 use crate::observe::agent_state::AgentState;
-use crate::remediations::failover::replication::Group;
-use crate::remediations::failover::route::{Route, RouteTable};
-use crate::remediations::failover::{last_copy, promoter};
+use crate::remediations::failover::promoter;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 /// The time limit of one query during an action.
@@ -117,22 +118,37 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
     }
     let data_dir = absolute(&read.data_dir);
     let forensic_dir = last_copy::folder((site, table), read.forensic_dir.as_deref(), &data_dir)?;
-    Ok(Group {
-        max_lag: 0,
-        members: client.addresses.keys().cloned().collect(),
-        route: Route::new(site, table, read.route.as_ref())?,
-        driver: Arc::new(Postgres {
-            own: site.member.clone(),
-            client,
-            data_dir,
-            forensic_dir,
-            config_file: read.config_file.as_deref().map(absolute),
-            agent: table.guarded().agent,
-            unit: Service::of(site, table).and_then(|service| match service.manager {
-                Manager::Unit(unit) => Some(unit),
-                Manager::Process(_) | Manager::Commands(_) => None,
-            }),
-            kept: Mutex::default(),
+    let (members, if_empty) =
+        (client.addresses.keys().cloned().collect(), disk::no_data(&data_dir));
+    let discardable = Discardable {
+        data_dir: data_dir.clone(),
+        folder: forensic_dir.clone(),
+        is_data: |link| link.starts_with("pg_wal") || link.starts_with("pg_tblspc"),
+    };
+    let driver = Arc::new(Postgres {
+        own: site.member.clone(),
+        client,
+        data_dir,
+        forensic_dir,
+        config_file: read.config_file.as_deref().map(absolute),
+        agent: table.guarded().agent,
+        unit: Service::of(site, table).and_then(|service| match service.manager {
+            Manager::Unit(unit) => Some(unit),
+            Manager::Process(_) | Manager::Commands(_) => None,
         }),
+        kept: Mutex::default(),
+    });
+    Ok(Group {
+        name: "postgres",
+        members,
+        route: Route::new(site, table, read.route.as_ref())?,
+        max_lag: 0,
+        is_local: false,
+        demotion: Demotion::BehindPrimary,
+        discardable: Some(discardable),
+        if_empty: Some(if_empty),
+        warnings: Some(forecast::warnings),
+        rehearsal: Some(driver.clone()),
+        driver,
     })
 }

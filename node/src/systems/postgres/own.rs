@@ -92,7 +92,7 @@ impl Postgres {
         // Before the log is read, the configured addresses may be those of replaced hosts.
         if own.admitted.as_ref().is_some_and(is_current)
             || !self.agent.is_armed()
-            || self.agent.view().history().is_none()
+            || self.agent.addresses(&self.client.cluster).is_none()
         {
             return;
         }

@@ -1,6 +1,6 @@
 //! PostgreSQL's readings of this agent's member.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,7 +10,7 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::driver::within;
 use super::{Postgres, disk};
-use crate::action::{DiskError, MemberReader};
+use crate::action::{DiskError, DiskRead, FileGroup, MemberReader, ReaderStyle, Symptom};
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -19,7 +19,10 @@ impl MemberReader for Postgres {
         within(deadline, Box::pin(self.read_own(deadline))).await
     }
 
-    async fn diagnose(&self, deadline: Duration) -> Option<Trouble> {
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        if symptom != Symptom::Unwell {
+            return None;
+        }
         let own = self.kept.lock().await;
         let (refusal, position) = (self.refusal(&own), own.stranded_at);
         drop(own);
@@ -32,31 +35,31 @@ impl MemberReader for Postgres {
         })
     }
 
-    async fn certificates(&self) -> Vec<PathBuf> {
-        self.kept.lock().await.certificates.clone()
-    }
-
     async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
         Box::pin(self.find_limits(deadline)).await
     }
 
-    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
-        disk::directories(&self.data_dir).await
+    async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(match group {
+            FileGroup::Data => disk::directories(&self.data_dir).await,
+            FileGroup::Certificates => self.kept.lock().await.certificates.clone(),
+            FileGroup::Signing => Vec::new(),
+        })
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        Ok(disk::read(&self.data_dir).await?)
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        match of {
+            DiskRead::Whole | DiskRead::ForStart => Ok(disk::read(&self.data_dir).await?),
+            DiskRead::Copy(folder) => Ok(disk::read(folder).await?),
+            DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+        }
     }
 
-    fn replication(&self) -> Option<data::Replication> {
-        Some(data::Replication::Primary)
+    fn style(&self) -> ReaderStyle {
+        ReaderStyle { replication: Some(data::Replication::Primary), ..ReaderStyle::default() }
     }
 
     async fn was_started(&self) -> Option<bool> {
         disk::was_started(&self.data_dir).await
-    }
-
-    async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
-        disk::read(folder).await
     }
 }

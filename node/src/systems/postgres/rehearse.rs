@@ -5,20 +5,20 @@ use std::fs;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{MemberId, ProposalId};
-use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::driver::WRITE;
 use super::rejoin::write_standby;
 use super::{ASK, Postgres, disk};
 use crate::action::alone::{Attempt, Depth, Footprint, Seen, StartAlone};
-use crate::action::{MemberReader as _, Order};
+use crate::action::step::Step;
+use crate::action::{FileGroup, MemberReader as _};
 use crate::host::durable::ignore_missing;
+use crate::member::replication::Replication as _;
 use crate::member::wait::Wait;
-use crate::remediations::failover::replication::Replication as _;
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -27,7 +27,11 @@ const POLL: Duration = Duration::from_millis(250);
 impl StartAlone for Postgres {
     async fn footprint(&self, _is_whole: bool) -> Result<Footprint, String> {
         let copies = self.forensic_dir.clone();
-        Ok(Footprint { data: self.directories(ASK).await, copies, ..Footprint::default() })
+        Ok(Footprint {
+            data: self.files(FileGroup::Data, ASK).await.unwrap_or_default(),
+            copies,
+            ..Footprint::default()
+        })
     }
 
     async fn stage(&self, attempt: &mut Attempt, _within: Duration) -> Result<Option<u64>, String> {
@@ -48,11 +52,10 @@ impl StartAlone for Postgres {
 
     async fn after(&self, _attempt: &mut Attempt, within: Duration) -> Result<(), String> {
         let own = &self.own;
-        let order = &Order {
-            proposal: ProposalId::of_text("rehearsal"),
-            token: FencingToken { incarnation: Incarnation::MIN, number: DecisionNumber::MIN },
-            deadline: within,
-            copy: Duration::ZERO,
+        let step = &Step {
+            tag: ProposalId::of_text("rehearsal"),
+            token: String::new(),
+            end: Instant::now() + within,
             stop: CancellationToken::new(),
         };
         if let Some(obstacle) = self.status(own, ASK).await?.obstacle {
@@ -60,16 +63,11 @@ impl StartAlone for Postgres {
         }
         let other = self.client.members().into_iter().find(|member| member != own);
         let other = other.ok_or("[adapter.postgres] members names no other member")?;
-        self.set_upstream(own, &other, order).await?;
+        self.set_upstream(own, &other, step).await?;
         Wait::at_most(ASK, POLL).retry(|| self.check_upstream(&other)).await?;
-        let promoted = self.promote(own, order).await;
-        if promoted.answer != Answer::Applied {
-            return Err(format!("the promotion failed: {}", promoted.detail));
-        }
+        self.promote(own, step).await.map_err(|why| format!("the promotion failed: {why}"))?;
         // No standby can confirm a commit in the sandbox.
-        self.client
-            .change(own, &format!("SET synchronous_commit = local;\n{WRITE}"), order)
-            .await?;
+        self.client.change(own, &format!("SET synchronous_commit = local;\n{WRITE}"), step).await?;
         Ok(())
     }
 

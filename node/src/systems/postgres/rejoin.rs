@@ -12,24 +12,25 @@ use quorate_platform::file;
 
 use super::client::{PASSFILE, quoted};
 use super::disk::{self, STANDBY_SIGNAL, at};
+use super::driver::renewed;
 use super::host_files::HostFiles;
 use super::{ASK, Postgres, wal};
-use crate::action::Order;
+use crate::action::step::Step;
 use crate::host::durable::ignore_missing;
 use crate::host::program::Program;
-use crate::remediations::failover::replication::Replication as _;
+use crate::member::replication::Replication as _;
 
 /// The offset of the cluster's state in `pg_control`, and its two values after an orderly shutdown.
 const STATE_OFFSET: u64 = 16;
 const SHUT_DOWN: [u64; 2] = [1, 2];
 
 impl Postgres {
-    pub(super) async fn rejoin(&self, primary: &MemberId, order: &Order) -> Result<(), String> {
+    pub(super) async fn rejoin(&self, primary: &MemberId, step: &Step) -> Result<(), String> {
         let upstream = self.client.upstream(&self.own, primary)?;
         let host_files = HostFiles::new(&self.data_dir, self.agent.data_dir()?);
-        host_files.finish_earlier(order).await?;
+        host_files.finish_earlier(step).await?;
         // Not after the rewind: until it is a standby, a rewound directory cannot be recovered.
-        self.name_members(primary, order).await?;
+        self.name_members(primary, step).await?;
         let (own, leading) = (disk::read(&self.data_dir).await?, self.status(primary, ASK).await?);
         // Two promotions can choose one timeline number, and `pg_rewind` then finds nothing to undo.
         let theirs = &leading.reading;
@@ -49,7 +50,7 @@ impl Postgres {
         }
         // A standby can follow unless it holds WAL from beyond the fork.
         if own.role != Some(Role::Follower) || own.ahead_of(&leading.reading).known > 0 {
-            self.rewind(primary, &host_files, order).await.map_err(|why| {
+            self.rewind(primary, &host_files, step).await.map_err(|why| {
                 let data_dir = self.data_dir.display();
                 format!("{why}; repair that, or replace {data_dir} with `pg_basebackup -R`, and propose it again")
             })?;
@@ -66,24 +67,26 @@ impl Postgres {
         &self,
         primary: &MemberId,
         host_files: &HostFiles<'_>,
-        order: &Order,
+        step: &Step,
     ) -> Result<(), String> {
-        self.recover(order).await?;
+        self.recover(step).await?;
         // Until its first checkpoint, a promoted server's control file shows the old timeline.
-        self.client.change(primary, "CHECKPOINT;", order).await?;
+        self.client.change(primary, "CHECKPOINT;", step).await?;
         let (data_dir, source) =
             (self.data_dir.to_string_lossy(), self.client.connection(primary)?);
         let rewind =
             self.client.program("pg_rewind", &["-D", &data_dir, "--source-server", &source])?;
-        host_files.set_aside(order).await?;
-        let rewound = rewind.succeeds_for(order).await;
-        host_files.put_back(order).await?;
+        host_files.set_aside(step).await?;
+        let time = step.left();
+        let rewound = rewind.succeeds_in(step).await;
+        // The files must return, even if the rewind has used up the step's time.
+        host_files.put_back(&renewed(step, time)).await?;
         rewound.map(drop)
     }
 
     /// Completes crash recovery. `pg_rewind` would, but before version 15 it finds no configuration
     /// outside the data directory, and its checkpoint may remove WAL that the rewind needs.
-    async fn recover(&self, order: &Order) -> Result<(), String> {
+    async fn recover(&self, step: &Step) -> Result<(), String> {
         let control = self.data_dir.join("global/pg_control");
         let control = at(&control, |path| file::read(path, file::TEXT_BYTES_MAX)).await?;
         // Single-user mode refuses a standby. The closed gate keeps it from starting as a primary.
@@ -98,7 +101,7 @@ impl Postgres {
             .args(["--single", "--wal-keep-size=1TB", "-D"])
             .args([self.data_dir.as_os_str(), &config, "template1".as_ref()]);
         let server = Program { directory: Some(self.client.directory.clone()), ..server };
-        server.succeeds_for(order).await.map(drop)
+        server.succeeds_in(step).await.map(drop)
     }
 
     /// Returns the configured `postgresql.conf`, or else that of the server's last start.

@@ -12,8 +12,8 @@ use tokio::time::Instant;
 use super::session::Session;
 use super::synchronous::SynchronousSet;
 use super::trouble::too_many_connections;
-use super::wal::{self, WalEnd};
-use crate::remediations::failover::replication::Status;
+use super::wal::{self, WalEnd, WalFiles};
+use crate::member::replication::Status;
 
 const STATE: &str = "SELECT json_build_object(
     'system', (SELECT system_identifier FROM pg_control_system()),
@@ -45,6 +45,8 @@ const STATE: &str = "SELECT json_build_object(
     'confirmed', ARRAY(SELECT CASE WHEN (flush_lsn - '0/0') % 1024 = 0
         THEN coalesce(replay_lsn, flush_lsn) - '0/0' ELSE flush_lsn - '0/0' END
         FROM pg_stat_replication WHERE sync_priority > 0 AND flush_lsn IS NOT NULL ORDER BY 1 DESC),
+    'followers', ARRAY(SELECT application_name FROM pg_stat_replication
+        WHERE state = 'streaming' AND application_name IS NOT NULL),
     'confirming', (SELECT count(*) FROM pg_stat_replication
         WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')))
     FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
@@ -104,10 +106,12 @@ pub(super) struct State {
     confirmed: Vec<u64>,
     /// The synchronous standbys that are connected.
     confirming: usize,
+    /// The names of all consumers of WAL that stream.
+    pub(super) followers: Vec<String>,
 }
 
 impl State {
-    pub(super) fn is_delayed(&self) -> bool {
+    fn is_delayed(&self) -> bool {
         self.delay != "0"
     }
 
@@ -116,7 +120,7 @@ impl State {
     }
 
     /// Returns the number of standbys for which a commit waits, if this server is the primary.
-    pub(super) fn awaited(&self) -> usize {
+    fn awaited(&self) -> usize {
         let waits = !matches!(self.commit.as_str(), "off" | "local");
         self.synchronous_set().filter(|_| waits).map_or(0, |set| set.count)
     }
@@ -312,7 +316,8 @@ impl Server {
         let (mut reading, system) = (Reading::at(position), state.system.cast_unsigned());
         if let Some(timeline) = timeline {
             if self.forks.as_ref().is_none_or(|(known, _)| *known != timeline) {
-                let forks = wal::forks(&mut self.session, system, timeline).await?;
+                let forks =
+                    wal::forks(&mut WalFiles::Server(&mut self.session), system, timeline).await?;
                 self.forks = Some((timeline, forks));
             }
             reading.history = wal::history(system, timeline);
@@ -335,7 +340,10 @@ impl Server {
         let status = Status {
             reading,
             applied: state.replayed,
-            is_delayed: state.is_delayed(),
+            delay: state.is_delayed().then(|| state.delay.clone()),
+            awaited: state.awaited(),
+            synchronous: state.standby_names.clone(),
+            followers: Some(state.followers.clone()),
             silence: state.silence_ms.map(Duration::from_millis),
             heartbeat: match state.timeout_ms {
                 0 => Duration::MAX,
@@ -370,7 +378,7 @@ impl Server {
         }
         let end = match self.end.filter(|(then, _)| *then == known) {
             Some((_, end)) => end,
-            None => wal::end(&mut self.session).await?,
+            None => wal::end(&mut WalFiles::Server(&mut self.session)).await?,
         };
         self.end = Some((known, end));
         // WAL that is restored from an archive is replayed without being kept.

@@ -2,7 +2,6 @@
 
 use std::process::Stdio;
 
-use async_trait::async_trait;
 use quorate_attest::terminal;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -10,7 +9,6 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 use super::client::literal;
 use super::trouble::Refusal;
-use super::wal::WalFiles;
 use crate::host::program::Program;
 
 const ANSWER_BYTES_MAX: u64 = 16 << 20;
@@ -70,16 +68,19 @@ impl Session {
         };
         format!("{}; {advice}", terminal::escape(line))
     }
-}
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl WalFiles for Session {
-    async fn names(&mut self) -> Result<Vec<String>, String> {
+    /// Lists the server's `pg_wal`.
+    pub(super) async fn wal_names(&mut self) -> Result<Vec<String>, String> {
         self.ask("SELECT to_json(ARRAY(SELECT pg_ls_dir('pg_wal')))").await
     }
 
-    async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+    /// Reads a part of a file in it.
+    pub(super) async fn read_wal(
+        &mut self,
+        name: &str,
+        offset: u64,
+        length: u64,
+    ) -> Result<Vec<u8>, String> {
         let path = literal(&format!("pg_wal/{name}"));
         let bytes = format!("coalesce(pg_read_binary_file({path}, {offset}, {length}, true), '')");
         let hex: String = self.ask(&format!("SELECT to_json(encode({bytes}, 'hex'))")).await?;

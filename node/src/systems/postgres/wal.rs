@@ -5,10 +5,13 @@
 //! unwritten page does not, so binary searches need only a few dozen reads.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
-use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::Fork;
+
+use super::disk;
+use super::session::Session;
 
 /// The lengths of a page's header, and of that of a segment's first page.
 const HEADER: u64 = 24;
@@ -21,12 +24,38 @@ const RECORD_SPAN_MAX: u64 = 1 << 31;
 const HISTORY_BYTES_MAX: u64 = 1 << 20;
 
 /// The files of one `pg_wal`.
-#[async_trait]
-pub(super) trait WalFiles: Send {
-    async fn names(&mut self) -> Result<Vec<String>, String>;
+pub(super) enum WalFiles<'a> {
+    Folder(PathBuf),
+    Server(&'a mut Session),
+    #[cfg(test)]
+    Fake(tests::Fake),
+}
+
+impl WalFiles<'_> {
+    async fn names(&mut self) -> Result<Vec<String>, String> {
+        match self {
+            Self::Folder(folder) => {
+                let names = disk::at(folder, disk::names).await?;
+                Ok(names.into_iter().filter_map(|name| name.into_string().ok()).collect())
+            }
+            Self::Server(session) => session.wal_names().await,
+            #[cfg(test)]
+            Self::Fake(fake) => Ok(fake.names()),
+        }
+    }
 
     /// Reads at most `length` bytes. A missing file is empty.
-    async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String>;
+    async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+        match self {
+            Self::Folder(folder) => {
+                disk::at(&folder.join(name), move |path| disk::read_part(path, offset, length))
+                    .await
+            }
+            Self::Server(session) => session.read_wal(name, offset, length).await,
+            #[cfg(test)]
+            Self::Fake(fake) => Ok(fake.read(name, offset, length)),
+        }
+    }
 }
 
 /// The end of a server's WAL.
@@ -46,7 +75,7 @@ pub(super) fn history(system: u64, timeline: u32) -> Option<Word> {
 
 /// Reads the ancestors of `timeline`, oldest first.
 pub(super) async fn forks(
-    files: &mut dyn WalFiles,
+    files: &mut WalFiles<'_>,
     system: u64,
     timeline: u32,
 ) -> Result<Vec<Fork>, String> {
@@ -65,7 +94,7 @@ pub(super) async fn forks(
 }
 
 /// Finds the end of the WAL on the newest timeline that has any.
-pub(super) async fn end(files: &mut dyn WalFiles) -> Result<WalEnd, String> {
+pub(super) async fn end(files: &mut WalFiles<'_>) -> Result<WalEnd, String> {
     let mut segments: Vec<_> =
         files.names().await?.into_iter().filter_map(Segment::named).collect();
     segments.sort_by(|one, other| one.name.cmp(&other.name));
@@ -114,15 +143,15 @@ impl Segment {
     }
 }
 
-struct Wal<'a> {
-    files: &'a mut dyn WalFiles,
+struct Wal<'a, 's> {
+    files: &'a mut WalFiles<'s>,
     /// The segments by their first address.
     names: BTreeMap<u64, String>,
     size: u64,
     page: u64,
 }
 
-impl Wal<'_> {
+impl Wal<'_, '_> {
     /// Reads the first `length` bytes of the page at `address`, if it has been written.
     async fn read(&mut self, address: u64, length: u64) -> Result<Option<Vec<u8>>, String> {
         let offset = address % self.size;
@@ -239,18 +268,17 @@ mod tests {
     const SIZE: usize = 4 * PAGE;
 
     /// A fake `pg_wal` of timeline 1, as one run of bytes.
-    struct Fake(Vec<u8>);
+    pub(in super::super) struct Fake(Vec<u8>);
 
-    #[async_trait]
-    impl WalFiles for Fake {
-        async fn names(&mut self) -> Result<Vec<String>, String> {
-            Ok((1..self.0.len() / SIZE).map(|at| format!("00000001{at:016X}")).collect())
+    impl Fake {
+        pub(super) fn names(&self) -> Vec<String> {
+            (1..self.0.len() / SIZE).map(|at| format!("00000001{at:016X}")).collect()
         }
 
-        async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+        pub(super) fn read(&self, name: &str, offset: u64, length: u64) -> Vec<u8> {
             let segment = usize::from_str_radix(&name[16..], 16).unwrap();
             let from = segment * SIZE + usize::try_from(offset).unwrap();
-            Ok(self.0[from..][..usize::try_from(length).unwrap()].to_vec())
+            self.0[from..][..usize::try_from(length).unwrap()].to_vec()
         }
     }
 
@@ -286,7 +314,11 @@ mod tests {
             for (lengths, is_shutdown) in [([first, 50, 114], true), ([first, 114, 120], false)] {
                 let (mut wal, _) = write(lengths.into_iter());
                 wal.resize(wal.len().next_multiple_of(SIZE), 0);
-                assert_eq!(end(&mut Fake(wal)).await.unwrap().is_shutdown, is_shutdown, "{first}");
+                assert_eq!(
+                    end(&mut WalFiles::Fake(Fake(wal))).await.unwrap().is_shutdown,
+                    is_shutdown,
+                    "{first}"
+                );
             }
         }
     }
@@ -302,7 +334,8 @@ mod tests {
                 let old = |at: usize| at.checked_sub(2 * SIZE).and_then(|at| wal.get(at)).copied();
                 let rest = (cut..cut.next_multiple_of(SIZE) + SIZE)
                     .map(|at| old(at).filter(|_| is_recycled).unwrap_or(0));
-                let mut files = Fake(wal[..cut].iter().copied().chain(rest).collect());
+                let mut files =
+                    WalFiles::Fake(Fake(wal[..cut].iter().copied().chain(rest).collect()));
                 let expected = ends.iter().rfind(|end| **end <= cut).unwrap();
                 let found = end(&mut files).await.unwrap();
                 assert_eq!((found.position, found.system), (*expected as u64, 7), "{cut}");

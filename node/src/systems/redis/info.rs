@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_attest::reading::data::RUN_HISTORY;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Fork, Reading, Role};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use zeroize::Zeroizing;
 
 use crate::host::patience;
-use crate::remediations::data::RUN_HISTORY;
 use crate::transport::{Credentials, Server, Stream};
 
 const LINE_BYTES_MAX: u64 = 4_096;

@@ -26,7 +26,9 @@ use super::run::{Recorder, Run};
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
-use crate::action::{DiskError, LIMIT, MemberReader, Unsaved};
+use crate::action::{
+    Cutoff, DiskError, DiskRead, LIMIT, MemberReader, ReaderStyle, Symptom, Unsaved,
+};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
 use crate::member::footprint::{Footprint, Writing};
@@ -68,7 +70,7 @@ pub(super) fn build(
         peers: peers.clone(),
         service,
         directory: site.gate.directory.clone(),
-        is_guarded: saved::guarded_mark(site.data_dir).is_some().into(),
+        is_guarded: saved::guarded_mark(&peers.own_data()).is_some().into(),
         state: site.data_dir.to_owned(),
         footprint: Footprint::new(site.data_dir, Writing::Appends(".incr.aof")),
         recorder: Recorder::default(),
@@ -92,7 +94,7 @@ fn server(probe: &Probe) -> Option<Server> {
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) own: Option<Server>,
-    peers: Peers,
+    pub(super) peers: Peers,
     pub(super) service: Option<Service>,
     directory: Option<PathBuf>,
     /// The agent's own data directory.
@@ -334,6 +336,53 @@ impl Reader {
     }
 }
 
+impl Reader {
+    /// Reads the member's own disk, and compares it with the highest position that is known of it.
+    async fn read_own_disk(&self) -> Result<Reading, DiskError> {
+        let mut disk = self.read_stopped(None).await?;
+        let (files, peers) = (self.files().await, self.peers.clone());
+        let compared = blocking::run(move || {
+            let known = peers.own_data();
+            if let Some(((settings, directory), mark)) = files.zip(saved::guarded_mark(&known)) {
+                disk.holds_data =
+                    disk.position.is_none() && saved::holds_data(&directory, &settings, &known);
+                saved::compare(&mut disk, &directory, &settings, mark);
+            }
+            disk
+        });
+        Ok(compared.await.map_err(|why| why.to_string())?)
+    }
+
+    /// Returns whether the running member may hold data that its files lack.
+    async fn has_unsaved_data(&self, deadline: Duration) -> bool {
+        if let Some(own) = &self.own
+            && let Ok(info) = Info::ask(own, deadline).await
+        {
+            return info.has_unsaved_data();
+        }
+        // A command may give the position of a server that refuses this agent's login.
+        self.settings().await.map_or(true, |(settings, _)| settings.snapshot().is_some())
+    }
+
+    /// Returns the role in which the member starts on any data. It assumes the writer in doubt, because
+    /// replicas that are down would follow it later.
+    pub(super) async fn configured_role(&self) -> Option<Role> {
+        let role = match self.settings().await {
+            Ok((settings, _)) => self.role_by(&settings).await,
+            Err(_) => {
+                let last = self.last_run().await;
+                let seen = self.seen.lock().await.is_replica;
+                if seen.unwrap_or_else(|| last.is_replica()) {
+                    Some(Role::Follower)
+                } else {
+                    self.role_of_a_primary(Duration::ZERO, SURVEY_WITHIN).await
+                }
+            }
+        };
+        role.or(Some(Role::Writer))
+    }
+}
+
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl MemberReader for Reader {
@@ -382,7 +431,10 @@ impl MemberReader for Reader {
     }
 
     /// Finds a former primary that could only follow one of its own replicas.
-    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        if symptom != Symptom::Stopped {
+            return None;
+        }
         let was_primary = self.seen.lock().await.is_replica == Some(false);
         if !was_primary || !Box::pin(self.settings()).await.is_ok_and(|it| it.0.is_replica()) {
             return None;
@@ -392,18 +444,14 @@ impl MemberReader for Reader {
         starts_as_replica().filter(|_| replicas > 0 && replicas == self.peers.others().len())
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        let mut disk = self.read_stopped(None).await?;
-        let (files, state) = (self.files().await, self.state.clone());
-        let compared = blocking::run(move || {
-            if let Some(((settings, directory), mark)) = files.zip(saved::guarded_mark(&state)) {
-                disk.holds_data =
-                    disk.position.is_none() && saved::holds_data(&directory, &settings, &state);
-                saved::compare(&mut disk, &directory, &settings, &mark);
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        match of {
+            DiskRead::Whole | DiskRead::ForStart => self.read_own_disk().await,
+            DiskRead::Copy(folder) => self.read_stopped(Some(folder)).await,
+            DiskRead::AnyData => {
+                Ok(Reading { role: self.configured_role().await, ..Reading::default() })
             }
-            disk
-        });
-        Ok(compared.await.map_err(|why| why.to_string())?)
+        }
     }
 
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
@@ -424,30 +472,20 @@ impl MemberReader for Reader {
         vec![HostCheck::warning(LIMIT, fact, fix)]
     }
 
-    fn replication(&self) -> Option<Replication> {
-        self.is_guarded.load(Ordering::Relaxed).then_some(Replication::Primary)
-    }
-
-    async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
-        Ok(self.read_stopped(Some(folder)).await?)
+    fn style(&self) -> ReaderStyle {
+        let replication = self.is_guarded.load(Ordering::Relaxed).then_some(Replication::Primary);
+        ReaderStyle { replication, ..ReaderStyle::default() }
     }
 
     async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
         self.settings().await.map_or(Ok(()), |(settings, _)| settings.check_files(files))
     }
 
-    async fn has_unsaved_data(&self, deadline: Duration) -> bool {
-        if let Some(own) = &self.own
-            && let Ok(info) = Info::ask(own, deadline).await
-        {
-            return info.has_unsaved_data();
+    async fn read_unsaved(&self, cutoff: Cutoff, deadline: Duration) -> Option<Unsaved> {
+        if cutoff == Cutoff::Copy {
+            return self.has_unsaved_data(deadline).await.then(Unsaved::default);
         }
-        // A command may give the position of a server that refuses this agent's login.
-        self.settings().await.map_or(true, |(settings, _)| settings.snapshot().is_some())
-    }
-
-    async fn read_unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
-        Box::pin(self.unsaved(stops, deadline)).await
+        Box::pin(self.unsaved(cutoff == Cutoff::Stop, deadline)).await
     }
 
     async fn note_end(&self, of_agent: bool) {
@@ -459,22 +497,5 @@ impl MemberReader for Reader {
         } else {
             self.recorder.end(&self.state, Box::pin(self.log()).await, of_agent).await;
         }
-    }
-
-    /// Assumes the writer in doubt, because replicas that are down would follow it later.
-    async fn configured_role(&self) -> Option<Role> {
-        let role = match self.settings().await {
-            Ok((settings, _)) => self.role_by(&settings).await,
-            Err(_) => {
-                let last = self.last_run().await;
-                let seen = self.seen.lock().await.is_replica;
-                if seen.unwrap_or_else(|| last.is_replica()) {
-                    Some(Role::Follower)
-                } else {
-                    self.role_of_a_primary(Duration::ZERO, SURVEY_WITHIN).await
-                }
-            }
-        };
-        role.or(Some(Role::Writer))
     }
 }

@@ -13,7 +13,6 @@ use quorate_attest::reading::data::{KnownData, Mark, Replication};
 use super::settings::Settings;
 use super::snapshot;
 use crate::observe::own_ids::history_of;
-use crate::reading::MemberMemory;
 
 /// The time for which files that have come back must not grow, because Redis loads half a log.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -44,17 +43,15 @@ impl Saved {
     }
 }
 
-/// Returns the stored mark, if the member was last read as a primary with saved data. This call blocks.
-pub(super) fn guarded_mark(data_dir: &Path) -> Option<Mark> {
-    let memory = MemberMemory::load(data_dir);
-    let KnownData { mark, replication, .. } = memory.known();
-    mark.clone().filter(|_| *replication == Replication::Primary)
+/// Returns the stored mark, if the member was last read as a primary with saved data.
+pub(super) fn guarded_mark(known: &KnownData) -> Option<&Mark> {
+    known.mark.as_ref().filter(|_| known.replication == Replication::Primary)
 }
 
 /// Returns whether `directory` has files to load that nobody is still copying back. This call blocks.
-pub(super) fn holds_data(directory: &Path, settings: &Settings, data_dir: &Path) -> bool {
+pub(super) fn holds_data(directory: &Path, settings: &Settings, known: &KnownData) -> bool {
     let bytes = settings.bytes_in(directory);
-    if bytes > 0 && MemberMemory::load(data_dir).known().finding.is_some() {
+    if bytes > 0 && known.finding.is_some() {
         std::thread::sleep(SETTLE);
     }
     bytes > 0 && bytes == settings.bytes_in(directory)

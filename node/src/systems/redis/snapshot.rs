@@ -6,9 +6,8 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
+use quorate_attest::reading::data::RUN_HISTORY;
 use quorate_attest::reading::{Gap, Reading};
-
-use crate::remediations::data::RUN_HISTORY;
 
 const HEADER_BYTES_MAX: u64 = 4_096;
 /// The length of a ping in the replication stream. Every write is longer.

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
+use quorate_attest::reading::data::KnownData;
 use quorate_attest::reading::{Reading, Role};
 use quorate_platform::blocking;
 
@@ -13,7 +14,7 @@ use super::reader::Reader;
 use super::run::{Run, last_write};
 use super::settings::Settings;
 use super::{saved, snapshot};
-use crate::action::{MemberReader as _, Unsaved};
+use crate::action::Unsaved;
 use crate::member::footprint::Footprint;
 
 const SAVE_POINTS: &str = "save";
@@ -54,8 +55,11 @@ impl Reader {
             (self.read_stopped(None).await.unwrap_or_default(), cause.to_owned())
         } else {
             let (state, footprint) = (self.state.clone(), self.footprint.clone());
+            let peers = self.peers.clone();
             let read = blocking::run(move || match settings.snapshot() {
-                Some(name) => by_save(directory.map(|it| it.join(name)), &state, has_replicas),
+                Some(name) => {
+                    by_save(directory.map(|it| it.join(name)), &peers.own_data(), has_replicas)
+                }
                 None => by_log((&settings, directory.as_deref()), &state, &footprint),
             });
             read.await.unwrap_or_else(|why| Some((Reading::default(), why.to_string())))?
@@ -95,7 +99,11 @@ impl Reader {
 }
 
 /// Reads the snapshot of a stopped primary, with the reason why it may lack writes. This call blocks.
-fn by_save(path: Option<PathBuf>, state: &Path, has_replicas: bool) -> Option<(Reading, String)> {
+fn by_save(
+    path: Option<PathBuf>,
+    known: &KnownData,
+    has_replicas: bool,
+) -> Option<(Reading, String)> {
     let Some(path) = path else { return Some((Reading::default(), UNFOUND.to_owned())) };
     let kept = match snapshot::read_or_explain(&path) {
         Ok(kept) => kept,
@@ -104,7 +112,7 @@ fn by_save(path: Option<PathBuf>, state: &Path, has_replicas: bool) -> Option<(R
     // Redis omits the offset if no replica has connected since its start. While none runs, a file
     // that it saved after its last reading is taken for the one of its shutdown.
     let is_final = || {
-        let read = saved::guarded_mark(state)?.read?;
+        let read = saved::guarded_mark(known)?.read?;
         Some(snapshot::saved_at(&path)? >= read.get() / 1_000)
     };
     if kept.position.is_none() && !has_replicas && is_final() == Some(true) {
@@ -178,14 +186,15 @@ mod tests {
 
     #[test]
     fn a_save_that_cannot_be_found_has_no_position() {
-        let (kept, cause) = by_save(None, Path::new("lost"), true).unwrap();
+        let (kept, cause) = by_save(None, &KnownData::default(), true).unwrap();
         assert_eq!((kept.position, cause.as_str()), (None, UNFOUND));
     }
 
     #[test]
     fn an_emptied_directory_is_not_called_a_save() {
         let root = tempfile::tempdir().unwrap();
-        let (kept, cause) = by_save(Some(root.path().join("dump.rdb")), root.path(), true).unwrap();
+        let (kept, cause) =
+            by_save(Some(root.path().join("dump.rdb")), &KnownData::default(), true).unwrap();
         assert_eq!(kept.position, Some(0));
         assert!(cause.contains("by hand") && cause.ends_with("holds no keys"), "{cause}");
     }

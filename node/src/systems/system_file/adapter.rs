@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::{AdapterName, MemberId, ProposalId};
+use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
@@ -27,7 +27,6 @@ use crate::action::alone::WitnessKeys;
 use crate::action::role::ClusterView;
 use crate::action::system::System;
 use crate::action::{Adapter, Measure, MemberReader as _, Parameter, Parameters, Witness};
-use crate::host::GateConfig;
 use crate::host::confirmations::Check;
 use crate::host::disk_identity::{MarkerGuard, resolved};
 pub(super) use crate::host::disk_lock::PATIENCE;
@@ -41,7 +40,6 @@ use crate::observe::own_ids::OwnIds;
 use crate::probe::Probe;
 use crate::profile::HostPort;
 use crate::remediations::declare::{Declaration, Restores};
-use crate::remediations::rejoin::Rejoin;
 use crate::remediations::table::{AdapterConfigError, Table};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
@@ -149,6 +147,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         cluster: Some(file.clone()),
         starts: Some(file.clone()),
         restarts: Some(file.clone()),
+        joins: Some(file.joiner()),
         rehearsal: Some(file),
         procedures: vec![declaration.adapter()],
         ..System::default()
@@ -224,10 +223,5 @@ impl FileAdapter {
 impl ClusterView for FileAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.read_running(deadline).await.ok()?.position
-    }
-
-    fn rejoin(&self, table: AdapterName, gate: GateConfig) -> Option<Arc<dyn Adapter>> {
-        let (member, lineage) = (self.here.member.to_string(), self.lineage.clone());
-        Some(Rejoin { table, member, gate, lineage, system: Box::new(self.clone()) }.adapter())
     }
 }

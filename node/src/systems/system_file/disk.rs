@@ -9,7 +9,6 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::stranger;
@@ -23,7 +22,7 @@ use super::file_watch::mark_as_foreign;
 use super::known_files::Listing;
 use super::reading::Details;
 use super::settings::Source;
-use crate::action::{DiskError, DiskOpener};
+use crate::action::DiskError;
 use crate::host::OtherData;
 use crate::host::disk_lock::{self, DiskLock};
 use crate::host::held::{self, HeldFile};
@@ -104,10 +103,9 @@ impl Disk {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl DiskOpener for FileAdapter {
-    async fn open_disk(&self) -> bool {
+impl FileAdapter {
+    /// Returns `false` if there is no result, because the member runs or its files are changing.
+    pub(super) async fn open_on_request(&self) -> bool {
         if self.service.is_starting_or_running().await {
             return false;
         }
@@ -115,7 +113,8 @@ impl DiskOpener for FileAdapter {
         tokio::spawn(async move { Box::pin(this.open_if_settled()).await }).await.unwrap_or(false)
     }
 
-    async fn open_before_start(&self) {
+    /// Reads an unread disk within a few seconds.
+    pub(super) async fn open_before_start(&self) {
         let is_free = matches!(held::read(&self.here.state), Ok(HeldFile::None));
         let unread = Box::pin(self.read_stopped()).await.err();
         if is_free && unread == Some(DiskError::Pending) {
@@ -129,7 +128,7 @@ impl DiskOpener for FileAdapter {
         }
     }
 
-    async fn open_at_gate(&self) {
+    pub(super) async fn open_at_gate(&self) {
         let Ok(mut last) = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await else {
             return;
         };
@@ -156,7 +155,8 @@ impl DiskOpener for FileAdapter {
         };
     }
 
-    async fn read_at_gate(&self) -> Result<Reading, DiskError> {
+    /// Returns the last result, also while a start is under way.
+    pub(super) async fn read_at_gate(&self) -> Result<Reading, DiskError> {
         self.note_stop(Beside::Gate).await;
         if self.stopped_command().await?.is_none() {
             return Ok(Reading::at(Some(0)));

@@ -13,9 +13,7 @@ use super::script::SHELL;
 use super::settings::Probe;
 use crate::action::alone::{Occasion, Request};
 use crate::action::role::Starts as _;
-use crate::action::{
-    Action, DiskError, DiskOpener as _, Measure, Precondition, Preflight, PrepareRefused, Witness,
-};
+use crate::action::{Action, DiskError, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::program::Program;
 use crate::member::copies::space::Space;
 use crate::member::service::Manager;
@@ -42,7 +40,9 @@ impl FileAdapter {
             let why = "propose restore-backup for the survivor first, and then declare without it";
             return Err(action.refuse_param("backup", why));
         }
-        if action.param(START_PARAM).is_some() && !start.is_some_and(|it| self.needs(it)) {
+        if action.param(START_PARAM).is_some()
+            && !start.is_some_and(|it| self.profile().needs.contains(&it))
+        {
             let why = "the system file has no such start; add [first] or [alone] cold_start";
             return Err(action.refuse_param(START_PARAM, why));
         }
@@ -57,7 +57,7 @@ impl FileAdapter {
         self.check_request(request.action, start)?;
         let is_prepared = matches!(request.occasion, Occasion::Prepare);
         if is_prepared && request.survives && self.agent.is_executing() {
-            self.open_disk().await;
+            self.open_on_request().await;
         }
         let running = self.now().await;
         let mut preflight = Preflight::new(vec![self.no_quorum(&running)]);

@@ -1,5 +1,6 @@
 //! The table `[join]`: the primitives of a rejoin.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,15 +13,14 @@ use super::adapter::{FileAdapter, PATIENCE, data_in, witness_of};
 use super::disk::LastReading;
 use super::examine::USUAL;
 use super::placeholder::Values;
-use crate::action::{Precondition, Preflight, Prepared, Witness};
+use crate::action::step::Step;
+use crate::action::{Precondition, Preflight};
 use crate::host::GateConfig;
 use crate::host::pending::Pending;
-use crate::member::copies::Copies;
 use crate::member::forensic::share_a_volume;
 use crate::member::membership::{
-    JoinStyle, Joins, Membership, OldData, Promotion, Standing, Step, Survey,
+    Compared, Goal, Joiner, Joins, Membership, OldData, Promotion, Standing, Survey,
 };
-use crate::member::service::Service;
 use crate::member::service::readiness::until_healthy;
 
 /// A member that takes writes, through which another one joins.
@@ -31,6 +31,17 @@ pub(super) struct Donor {
 }
 
 impl FileAdapter {
+    pub(super) fn joiner(&self) -> Joiner {
+        Joiner {
+            system: Arc::new(self.clone()),
+            lineage: self.lineage.clone(),
+            promotion: Promotion::Unlisted,
+            copies: true,
+            undo: Duration::ZERO,
+            patience: Duration::MAX,
+        }
+    }
+
     /// Finds a member that serves: `preferred` unless there is a writer.
     pub(super) async fn donor(&self, preferred: Option<&MemberId>) -> Result<Donor, String> {
         let (all, members) = (self.agent.cluster_readings().await?, self.members());
@@ -93,8 +104,6 @@ struct Joining<'a> {
     donor: Option<Donor>,
     /// Held while the member's files are changed and it starts.
     disk: Option<MutexGuard<'a, Option<LastReading>>>,
-    /// The newest reading of the new member.
-    last: Option<Reading>,
 }
 
 impl Joining<'_> {
@@ -105,24 +114,15 @@ impl Joining<'_> {
 
 #[async_trait]
 impl Joins for FileAdapter {
-    fn style(&self) -> JoinStyle {
-        let (undo, patience) = (Duration::ZERO, Duration::MAX);
-        JoinStyle { promotion: Promotion::Unlisted, copies: true, undo, patience }
-    }
-
-    async fn membership(&self, _: &GateConfig, _: Option<&str>) -> Box<dyn Membership + '_> {
-        Box::new(Joining { adapter: self, donor: None, disk: None, last: None })
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Membership for Joining<'_> {
-    async fn survey(&mut self, _: Duration) -> Survey {
-        let it = self.adapter;
-        let member = &it.here.member;
-        let (donor, own) = tokio::join!(Box::pin(it.donor(None)), Box::pin(it.now()));
-        let others = Box::pin(it.here.other_data(&it.values())).await;
+    async fn survey(
+        &self,
+        _: &GateConfig,
+        _: Option<&str>,
+        _: Duration,
+    ) -> (Survey, Box<dyn Membership + '_>) {
+        let member = &self.here.member;
+        let (donor, own) = tokio::join!(Box::pin(self.donor(None)), Box::pin(self.now()));
+        let others = Box::pin(self.here.other_data(&self.values())).await;
         let has_others = others
             .as_ref()
             .is_ok_and(|all| all.iter().any(|other| other.is_filled().unwrap_or(true)));
@@ -136,27 +136,27 @@ impl Membership for Joining<'_> {
             Ok(_) | Err(_) => (true, format!("{member} does not participate")),
         };
         conditions.push(Precondition::check("member-down", is_down, fact));
-        let startable = it.startable(!it.here.file.join.steps.arguments.is_empty()).await;
+        let startable = self.startable(!self.here.file.join.steps.arguments.is_empty()).await;
         conditions.push(Precondition::of("gated-start", startable));
         let others = others.unwrap_or_else(|why| {
             conditions.push(Precondition::of("directories", Err(why)));
             Vec::new()
         });
         // The member would start on its old data, and the rejoin would empty another directory.
-        if let Ok(Some(used)) = Box::pin(it.here.unguarded_data(&it.values())).await {
+        if let Ok(Some(used)) = Box::pin(self.here.unguarded_data(&self.values())).await {
             let why =
                 format!("{member} keeps its data in {}; set [gate] directory", used.display());
             conditions.push(Precondition::of("data-directory", Err(why)));
         }
         let mut preflight = Preflight::new(conditions);
-        Box::pin(it.add_relisting(&mut preflight)).await;
+        Box::pin(self.add_relisting(&mut preflight)).await;
         preflight.estimate = Some(USUAL);
         let emptied = others.iter().map(|other| {
             format!("its old data includes {} in {}", other.names.join(", "), other.path.display())
         });
         preflight.warnings.extend(emptied);
-        if !others.is_empty() || it.has_data().await != Ok(false) {
-            let (data, aside) = (&it.here.data, &it.copies.forensic_dir);
+        if !others.is_empty() || self.has_data().await != Ok(false) {
+            let (data, aside) = (&self.here.data, &self.copies.forensic_dir);
             preflight
                 .warnings
                 .push(format!("the old data of {member} is kept in {}", aside.display()));
@@ -166,80 +166,66 @@ impl Membership for Joining<'_> {
                 .map(|other| &other.path)
                 .chain([data])
                 .all(|path| share_a_volume(path, existing));
-            if it.here.file.join.keeps_data || !is_moved {
-                it.add_space(&mut preflight).await;
+            if self.here.file.join.keeps_data || !is_moved {
+                self.add_space(&mut preflight).await;
             }
         }
         let witness = witness_of(&donor.as_ref().map(|it| it.reading.clone()).unwrap_or_default());
         let name = donor.as_ref().ok().map(|donor| donor.name.to_string());
-        self.donor = donor.ok();
-        let old_data = OldData::SetAside { has_other_directories: has_others };
-        Survey { donor: name, ..Survey::new(preflight, witness, old_data) }
+        let copies = self.copies.clone().with_others(others);
+        let old_data = OldData::SetAside { copies, has_other_directories: has_others };
+        let survey = Survey::new(preflight, witness, old_data, Ok(self.service.clone()));
+        let joining = Joining { adapter: self, donor: donor.ok(), disk: None };
+        (Survey { donor: name, ..survey }, Box::new(joining))
     }
+}
 
-    fn service(&self) -> Result<Service, String> {
-        Ok(self.adapter.service.clone())
-    }
-
-    async fn take_data(&mut self) -> Result<Option<Copies>, String> {
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Membership for Joining<'_> {
+    async fn hold_data(&mut self) -> Result<Option<(Reading, Reading)>, String> {
         let it = self.adapter;
-        self.disk = Some(it.disk.take(PATIENCE).await);
-        let copies = it.all_copies().await?;
+        let disk = self.disk.insert(it.disk.take(PATIENCE).await);
         it.make_directory()?;
-        Ok(Some(copies))
-    }
-
-    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
-        let it = self.adapter;
         // Data that was prepared to start alone could found a cluster.
         let is_plain = matches!(Pending::read(&it.here.state), Ok(None));
         if !it.here.file.join.keeps_data || !is_plain {
-            return None;
+            return Ok(None);
         }
-        let own = Box::pin(it.read_held(self.disk.as_mut()?, it.step)).await.ok()?;
-        Some((own, self.donor.as_ref()?.reading.clone()))
+        let own = Box::pin(it.read_held(disk, it.step)).await.ok();
+        Ok(own.zip(self.donor.as_ref().map(|donor| donor.reading.clone())))
     }
 
-    async fn prepare(&mut self, step: Step<'_>) -> Result<(), String> {
+    async fn prepare(&mut self, step: &Step) -> Result<(), String> {
         let it = self.adapter;
         it.here.set_filled(&[])?;
         Box::pin(it.files.forget()).await;
-        Box::pin(it.list_for_join(step.tag)).await?;
-        it.prepare_join(&self.donor()?.values, Some(step.tag)).await
+        Box::pin(it.list_for_join(&step.tag)).await?;
+        it.prepare_join(&self.donor()?.values, Some(&step.tag)).await
     }
 
-    async fn launch(&mut self, _: Step<'_>) -> Result<(), String> {
-        let it = self.adapter;
+    /// The file's `start_timeout` limits the steps after the start.
+    async fn enter(&mut self, step: &Step) -> Result<(), String> {
+        let (it, donor) = (self.adapter, self.donor()?);
         it.marker.remember(&it.here.data);
-        it.lineage.adopt(self.donor()?.reading.clone());
-        it.start_unless_running().await
+        it.lineage.adopt(donor.reading.clone());
+        it.start_unless_running().await?;
+        Box::pin(it.enter(&donor.values, Some(&step.tag))).await
     }
 
-    /// The file's `start_timeout` limits these steps.
-    async fn promote(&mut self, step: Step<'_>) -> Result<(), String> {
-        Box::pin(self.adapter.enter(&self.donor()?.values, Some(step.tag))).await
-    }
-
-    async fn may_vote(&mut self) -> bool {
+    async fn compare(&mut self, goal: Goal<'_>) -> Compared {
         self.disk = None;
-        self.adapter.now().await.is_ok_and(|now| now.participating == Some(true))
-    }
-
-    async fn standing(&mut self, before: &Prepared, _: Instant) -> Standing {
-        let now = self.adapter.now().await;
-        self.last = now.clone().ok();
-        match now {
-            Ok(now) => compare(&self.adapter.here.member, &now, &data_in(&before.witness)),
+        let (it, cluster) = (self.adapter, data_in(goal.before));
+        let now = it.now().await;
+        let standing = match &now {
+            Ok(now) => compare(&it.here.member, now, &cluster),
             Err(why) => Standing::Unknown(format!("it may still be copying the data: {why}")),
+        };
+        if goal.is_marked && matches!(standing, Standing::Serves(_)) {
+            it.lineage.adopt(cluster);
         }
-    }
-
-    async fn witness(&mut self) -> Witness {
-        witness_of(&self.last.take().unwrap_or_default())
-    }
-
-    async fn adopt_history(&mut self, before: &Witness) {
-        self.adapter.lineage.adopt(data_in(before));
+        let now = now.unwrap_or_default();
+        Compared { standing, may_vote: now.participating == Some(true), witness: witness_of(&now) }
     }
 }
 

@@ -23,7 +23,7 @@ use super::known_files::Listing;
 use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
-use crate::action::{DiskError, DiskOpener, MemberReader};
+use crate::action::{DiskError, DiskRead, FileGroup, MemberReader, Opening, ReaderStyle, Symptom};
 use crate::host::OtherData;
 use crate::host::join::join_all;
 use crate::host::pending::Pending;
@@ -116,44 +116,52 @@ impl MemberReader for FileAdapter {
         Ok(reading)
     }
 
-    async fn diagnose(&self, deadline: Duration) -> Option<Trouble> {
-        if self.is_being_read() {
-            return None;
+    async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {
+        match symptom {
+            Symptom::Unwell => {
+                if self.is_being_read() {
+                    return None;
+                }
+                let printed = self.printed_cause.borrow().clone();
+                if printed.is_some() {
+                    return printed;
+                }
+                self.here.find_cause(false, &self.values(), deadline).await
+            }
+            Symptom::Stopped => None,
+            Symptom::FailedStart => self.here.find_cause(true, &self.values(), deadline).await,
         }
-        let printed = self.printed_cause.borrow().clone();
-        if printed.is_some() {
-            return printed;
-        }
-        self.here.find_cause(false, &self.values(), deadline).await
     }
 
-    async fn explain_failed_start(&self, deadline: Duration) -> Option<Trouble> {
-        self.here.find_cause(true, &self.values(), deadline).await
-    }
-
-    fn stop_code(&self) -> Option<u8> {
-        self.here.file.stop_code
-    }
-
-    async fn certificates(&self) -> Vec<PathBuf> {
-        let Some(script) = &self.here.file.certificates else { return Vec::new() };
-        // The exit code is ignored, because a search fails where the member has no certificate.
-        let output = self.here.ask(script, &self.values(), ASK).await;
-        let output = output.inspect_err(|why| tracing::warn!(why, "cannot list the certificates"));
-        let printed = output.map(|output| output.stdout).unwrap_or_default();
-        let printed = String::from_utf8_lossy(&printed);
-        let paths = printed.lines().map(str::trim).filter(|line| !line.is_empty());
-        paths.map(|path| self.here.data.join(path)).collect()
+    fn style(&self) -> ReaderStyle {
+        let (interval, stop_code) = (self.here.file.read.interval, self.here.file.stop_code);
+        ReaderStyle { interval, stop_code, replication: None, opens_disk: true }
     }
 
     async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
         Box::pin(self.findings()).await
     }
 
-    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
-        // `limits` reports a failure.
-        let all = self.here.data_directories(&self.values()).await;
-        all.unwrap_or_else(|_| vec![self.here.data.clone()])
+    async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        Ok(match group {
+            FileGroup::Data => {
+                // `limits` reports a failure.
+                let all = self.here.data_directories(&self.values()).await;
+                all.unwrap_or_else(|_| vec![self.here.data.clone()])
+            }
+            FileGroup::Certificates => {
+                let Some(script) = &self.here.file.certificates else { return Ok(Vec::new()) };
+                // The exit code is ignored, because a search fails where the member has no certificate.
+                let output = self.here.ask(script, &self.values(), ASK).await;
+                let output =
+                    output.inspect_err(|why| tracing::warn!(why, "cannot list the certificates"));
+                let printed = output.map(|output| output.stdout).unwrap_or_default();
+                let printed = String::from_utf8_lossy(&printed);
+                let paths = printed.lines().map(str::trim).filter(|line| !line.is_empty());
+                paths.map(|path| self.here.data.join(path)).collect()
+            }
+            FileGroup::Signing => Vec::new(),
+        })
     }
 
     async fn other_data(&self) -> Result<Vec<OtherData>, String> {
@@ -165,12 +173,21 @@ impl MemberReader for FileAdapter {
         self.here.check_backup(&self.values(), &files).await
     }
 
-    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, DiskError> {
-        self.read_stopped().await
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        match of {
+            DiskRead::Whole => self.read_stopped().await,
+            DiskRead::ForStart => Box::pin(self.read_at_gate()).await,
+            DiskRead::Copy(_) | DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+        }
     }
 
-    fn disk_opener(&self) -> Option<&dyn DiskOpener> {
-        Some(self)
+    async fn open_disk(&self, occasion: Opening) -> bool {
+        match occasion {
+            Opening::Requested => return self.open_on_request().await,
+            Opening::BeforeStart => Box::pin(self.open_before_start()).await,
+            Opening::AtGate => Box::pin(self.open_at_gate()).await,
+        }
+        true
     }
 
     async fn was_started(&self) -> Option<bool> {
@@ -178,10 +195,6 @@ impl MemberReader for FileAdapter {
         self.here.file.has_data.as_ref()?;
         let is_unread = self.lineage.last()?.known_problem() == Some(ReadingProblem::Pending);
         (is_unread && self.has_data().await == Ok(true)).then_some(true)
-    }
-
-    fn interval(&self) -> Option<Duration> {
-        self.here.file.read.interval
     }
 }
 

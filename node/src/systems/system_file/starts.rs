@@ -11,19 +11,18 @@ use crate::host::pending::Pending;
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Starts for FileAdapter {
-    fn needs(&self, start: StartKind) -> bool {
-        let file = &self.here.file;
-        start == StartKind::First && file.first.is_some()
-            || start == StartKind::Cold && file.alone.cold_start
-    }
-
-    fn begins_history(&self) -> bool {
-        self.here.file.alone.new_history
-    }
-
     fn profile(&self) -> StartProfile<'_> {
-        let after_start = self.here.file.after_start.is_some().then_some::<&dyn AfterStart>(self);
-        StartProfile { after_start, list: self.kept_list() }
+        let file = &self.here.file;
+        let first = file.first.is_some().then_some(StartKind::First);
+        StartProfile {
+            needs: first
+                .into_iter()
+                .chain(file.alone.cold_start.then_some(StartKind::Cold))
+                .collect(),
+            begins_history: file.alone.new_history,
+            after_start: file.after_start.is_some().then_some::<&dyn AfterStart>(self),
+            list: self.kept_list(),
+        }
     }
 
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {

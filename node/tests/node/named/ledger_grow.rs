@@ -8,8 +8,10 @@ use quorate_attest::reading::Role;
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
-use quorate_node::action::{Action, Adapter, ConditionResult, MeasuredEffect, Permits};
-use quorate_node::adapters::Adapters;
+use quorate_node::action::{
+    Action, Adapter, ConditionResult, Cutoff, DiskRead, MeasuredEffect, Permits, Symptom,
+};
+use quorate_node::adapters::{Adapters, ReadmitAdapter};
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, HeldBack};
 use quorate_node::host::GateConfig;
@@ -49,9 +51,9 @@ fn rejoin(dead: &DeadCluster) -> (Arc<dyn Adapter>, Action) {
     };
     // The plans of these tests name this table.
     let table = "process".parse().expect("a name");
-    let cluster = adapter.roles().cluster.expect("its cluster");
-    let joiner = cluster.rejoin(table, gate).expect("it joins");
-    (joiner, action_with(Kind::Readmit, "member:n3", &params))
+    let joiner = adapter.roles().joins.expect("it joins");
+    let readmit = ReadmitAdapter::new("n3", gate).joining(table, joiner);
+    (Arc::new(readmit), action_with(Kind::Readmit, "member:n3", &params))
 }
 
 async fn add_blocks(dead: &DeadCluster, blocks: u64) {
@@ -190,7 +192,7 @@ async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     assert_eq!(unmet(&prepared(&*joiner, &action).await), "catch-up");
     assert_eq!(joiner.execute(&before, &short).await.answer, Answer::RefusedPrecondition);
     let ledger = dead.beside("n3", &Permits::default(), "");
-    let obstacle = ledger.roles().reader.expect("a reader").start_obstacle(SOON).await;
+    let obstacle = ledger.roles().reader.expect("a reader").diagnose(Symptom::Stopped, SOON).await;
     assert_eq!(obstacle.expect("an obstacle").cause.as_str(), "cannot-rejoin");
 }
 
@@ -294,7 +296,7 @@ async fn a_node_of_version_b_starts_on_its_own_files_and_not_on_older_ones() {
     supervisor.kill(supervisor.find().expect("it runs")).await.expect("it ends");
     let port = dead.ports[0];
     eventually("it is silent", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err()).await;
-    assert_eq!(reader.read_unsaved(false, SOON).await, None);
+    assert_eq!(reader.read_unsaved(Cutoff::Start, SOON).await, None);
     for entry in std::fs::read_dir(data).expect("its files").flatten() {
         let earlier = SystemTime::now() - Duration::from_secs(3_600);
         std::fs::File::open(entry.path()).and_then(|it| it.set_modified(earlier)).expect("a time");
@@ -390,14 +392,14 @@ async fn only_a_disk_without_data_has_a_position() {
     let dead = DeadCluster::new(RESTS).await;
     let adapter = dead.beside("n1", &Permits::default(), "");
     let reader = adapter.roles().reader.expect("a reader");
-    let refused = reader.read_disk(SOON).await.expect_err("it holds data");
+    let refused = reader.read_disk(DiskRead::Whole, SOON).await.expect_err("it holds data");
     assert!(refused.to_string().contains("only a start"), "{refused}");
     let data = dead.base.path().join("fresh");
     std::fs::create_dir(&data).expect("a directory");
     std::fs::write(data.join("node_id"), "7").expect("a file");
     let (table, permits) = (dead.table(&data, ""), Permits::default());
     let fresh = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
-    let reading = fresh.roles().reader.expect("a reader").read_disk(SOON).await;
+    let reading = fresh.roles().reader.expect("a reader").read_disk(DiskRead::Whole, SOON).await;
     assert_eq!(reading.expect("a reading").position, Some(0));
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_harness::neo::{Guarded, Options};
-use quorate_node::action::Permits;
+use quorate_node::action::{DiskRead, Permits};
 use quorate_node::config::Config;
 use quorate_tests::{binary, wait};
 
@@ -103,14 +103,17 @@ async fn a_killed_validator_is_read_from_leveldb_and_from_boltdb() {
         // A round that was under way may still end.
         tokio::time::sleep(Duration::from_secs(3)).await;
         let height = wait::until("the stalled chain is on disk", TIMEOUT, async || {
-            let disk = reader.read_disk(TIMEOUT).await.expect("a reading beside the node");
+            let disk = reader
+                .read_disk(DiskRead::Whole, TIMEOUT)
+                .await
+                .expect("a reading beside the node");
             guarded.network.height_of(at).filter(|height| disk.position == Some(*height))
         })
         .await;
         guarded.kill_host(at);
         let path = guarded.network.validator(at).config.with_extension("db");
         let before = files(&path);
-        let disk = reader.read_disk(TIMEOUT).await.expect("a reading");
+        let disk = reader.read_disk(DiskRead::Whole, TIMEOUT).await.expect("a reading");
         let magic = guarded.network.magic().to_string().parse().ok();
         assert_eq!((disk.position, disk.history), (Some(height), magic));
         assert!(files(&path) == before, "the reading changed the database");
@@ -119,9 +122,12 @@ async fn a_killed_validator_is_read_from_leveldb_and_from_boltdb() {
         {
             fs::write(file, &bytes[..bytes.len().min(64)]).expect("it is cut");
         }
-        let cut = reader.read_disk(TIMEOUT).await;
+        let cut = reader.read_disk(DiskRead::Whole, TIMEOUT).await;
         assert!(cut.as_ref().is_err_and(|why| why.to_string().contains("cannot read")), "{cut:?}");
         fs::rename(&path, path.with_extension("gone")).expect("it is moved");
-        assert_eq!(reader.read_disk(TIMEOUT).await.expect("a reading").position, Some(0));
+        assert_eq!(
+            reader.read_disk(DiskRead::Whole, TIMEOUT).await.expect("a reading").position,
+            Some(0)
+        );
     }
 }

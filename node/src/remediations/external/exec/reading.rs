@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::ExecAdapter;
 use super::document::untargeted;
-use crate::action::{DiskError, MemberReader};
+use crate::action::{DiskError, DiskRead, MemberReader};
 
 /// The time in which a running member's program answers `read`.
 const READ: Duration = Duration::from_secs(5);
@@ -80,7 +80,10 @@ impl MemberReader for ExecAdapter {
         self.read("read", deadline).await
     }
 
-    async fn read_disk(&self, deadline: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(&self, of: DiskRead<'_>, deadline: Duration) -> Result<Reading, DiskError> {
+        if !of.is_own() {
+            return Err(DiskError::Unsupported(None));
+        }
         // `doctor` asks beside a running member, whose files a program may not be able to share.
         if self
             .ask::<Value>(&untargeted("read", Kind::DeclareDead), READ.min(deadline))

@@ -23,6 +23,7 @@ use crate::action::alone::{
     AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
 };
 use crate::action::role::Starts;
+use crate::action::starts::StartProfile;
 use crate::action::system::System;
 use crate::action::{Adapter, MeasuredEffect, Precondition, Preflight, PrepareRefused, Witness};
 use crate::member::copies::Copies;
@@ -215,12 +216,9 @@ impl StartAlone for ByFlag {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Starts for ByFlag {
-    fn needs(&self, start: StartKind) -> bool {
-        self.starts.contains(&start)
-    }
-
-    fn begins_history(&self) -> bool {
-        self.new_history
+    fn profile(&self) -> StartProfile<'_> {
+        let (needs, begins_history) = (self.starts.clone(), self.new_history);
+        StartProfile { needs, begins_history, ..StartProfile::default() }
     }
 
     async fn follow(&self, _start: StartKind, _survivor: &MemberId) -> Result<(), String> {

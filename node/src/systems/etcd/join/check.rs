@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_proto::foreign::etcd::Member;
 use quorate_proto::shell;
 
-use super::super::client::{CallFailed, Contact};
 use super::super::member::other_learner;
 use super::super::peer_url::{cure, misnamed};
 use super::super::roster::is_at;
@@ -33,14 +32,14 @@ fn unless(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
 }
 
 impl Joining<'_> {
-    /// `each` limits one call.
-    pub(super) async fn check(&self, each: Duration) -> Survey {
-        let (cluster, own) = tokio::join!(self.cluster(each), self.etcd.own.status(each));
+    /// `answers` is whether anything answers as this member. `each` limits one call.
+    pub(super) async fn check(&self, gate: &GateConfig, answers: bool, each: Duration) -> Survey {
+        let cluster = &self.cluster;
         let obstacle = self.site().err();
         let mut conditions = vec![unless("gated-start", "the gate can make etcd join", obstacle)];
         let (mut stale, mut is_vacant) = (Vec::new(), None);
         if let Ok(site) = &self.site {
-            is_vacant = Some(site.is_vacant(&self.gate).await);
+            is_vacant = Some(site.is_vacant(gate).await);
             conditions.extend(old_log(site));
             let (file, urls) = (site.certificate.clone(), site.peer_urls.clone());
             let read = quorate_platform::blocking::run(move || misnamed(&file?, &urls));
@@ -50,10 +49,6 @@ impl Joining<'_> {
                 let obstacle = too_old(program, cluster, each).await;
                 conditions.extend(obstacle.map(|why| unless("etcd-version", "", Some(why))));
             }
-            let answers = !matches!(
-                own,
-                Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })
-            );
             conditions.push(self.member_down(site, answers).await);
             let is_own = |it: &&Member| it.name == self.etcd.member || is_at(it, &site.peer_urls);
             stale.extend(cluster.members().iter().filter(is_own).cloned());
@@ -68,18 +63,24 @@ impl Joining<'_> {
             warnings: stale.iter().map(removed).collect(),
             estimate: Some(USUAL + cluster.transfer_time()),
             needed_bytes: Some(cluster.size().saturating_add(LOG_BYTES)),
-            free_bytes: free_bytes(&self.gate),
+            free_bytes: free_bytes(gate),
             ..Preflight::new(conditions)
         };
         // These are no precondition, because etcd may run in another network than its agent.
         let doubts = cluster.unreachable().await;
+        let old_data = OldData::Refused { is_vacant };
+        let (site, service) = (self.site().ok(), self.site().map(|site| site.service.clone()));
         Survey {
+            other_directories: Vec::from_iter(site.map(|site| site.storage.wal.clone())),
+            listed: self.list().await,
+            may_vote: self.may_vote(),
+            unfinished: site.filter(|it| it.is_unfinished()).map(|it| it.join_file().path()),
             donor: cluster.living.first().map(|first| first.name.clone()),
             old_ids: stale.iter().map(|member| member.id).collect(),
             waits,
             doubts,
             transfer: cluster.transfer_time(),
-            ..Survey::new(preflight, cluster.witness(), OldData::Refused { is_vacant })
+            ..Survey::new(preflight, cluster.witness(), old_data, service)
         }
     }
 

@@ -2,30 +2,29 @@
 
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::super::EtcdAdapter;
 use super::super::client::{CallFailed, Client};
 use super::super::repair::SEND_SNAPSHOTS;
 use super::super::roster::ASK;
 use super::cluster::REVISION;
-use crate::action::Prepared;
+use crate::member::membership::Goal;
 
 const DIVERGED: &str = "if the cluster was once started alone, its log may lack entries:";
 
-/// Describes what was found. `scan` limits a scan of all keys.
-pub(super) async fn serves(
-    etcd: &EtcdAdapter,
-    prepared: &Prepared,
-    scan: Duration,
-) -> Result<String, String> {
+/// Describes what was found.
+pub(super) async fn serves(etcd: &EtcdAdapter, goal: Goal<'_>) -> Result<String, String> {
+    let scan = goal.end.saturating_duration_since(Instant::now()).max(ASK);
     let (own, member) = (&etcd.own, &etcd.member);
     let failed = |failure: CallFailed| format!("{member} does not serve clients: {failure}");
-    let digest = prepared.plan.digest.to_string();
+    let digest = goal.key.to_string();
     let key = format!("quorate/verify/{digest}");
     if !own.write_and_read(&key, &digest, ASK).await.map_err(failed)? {
         return Err(format!("a key written through {member} does not read back"));
     }
     let header = own.status(ASK).await.map_err(failed)?.header.unwrap_or_default();
-    let witnessed = prepared.witness.get(REVISION).value().and_then(|it| it.parse::<i64>().ok());
+    let witnessed = goal.before.get(REVISION).value().and_then(|it| it.parse::<i64>().ok());
     let (revision, witnessed) = (header.revision, witnessed.ok_or("the witness has no revision")?);
     if revision < witnessed {
         return Err(format!(

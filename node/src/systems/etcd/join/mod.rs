@@ -9,24 +9,23 @@ mod compare;
 mod site;
 mod version;
 
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_proto::foreign::etcd::Member;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 use self::cluster::Cluster;
 use self::site::Site;
 use super::EtcdAdapter;
+use super::client::{CallFailed, Contact};
 use super::roster::{ASK, POLL, Roster, is_at};
-use crate::action::{Prepared, Witness};
+use crate::action::step::Step;
 use crate::host::GateConfig;
 use crate::member::membership::{
-    Entry, JoinStyle, Joins, Membership, Promotion, Standing, Step, Survey,
+    Compared, Entry, Goal, Joiner, Joins, Membership, Promotion, Standing, Survey,
 };
-use crate::member::service::Service;
 use crate::member::wait::Wait;
 
 /// How often etcd is started. It exits if the member that it asks does not list it yet.
@@ -35,28 +34,40 @@ const BETWEEN_STARTS: Duration = Duration::from_secs(1);
 
 struct Joining<'a> {
     etcd: &'a EtcdAdapter,
-    gate: GateConfig,
     site: Result<Site<'a>, String>,
-    /// The first survey. Every later call goes to the members that it found in one cluster.
-    cluster: OnceCell<Cluster>,
-    /// The id that [`Membership::add`] got.
-    learner: u64,
+    /// Every call goes to the members that the survey found in one cluster.
+    cluster: Cluster,
+}
+
+impl EtcdAdapter {
+    pub(super) fn joiner(&self) -> Joiner {
+        Joiner {
+            system: Arc::new(self.clone()),
+            lineage: self.lineage.clone(),
+            promotion: Promotion::AfterCatchUp,
+            copies: true,
+            undo: Duration::ZERO,
+            patience: Duration::MAX,
+        }
+    }
 }
 
 #[async_trait]
 impl Joins for EtcdAdapter {
-    fn style(&self) -> JoinStyle {
-        let (undo, patience) = (Duration::ZERO, Duration::MAX);
-        JoinStyle { promotion: Promotion::AfterCatchUp, copies: true, undo, patience }
-    }
-
-    async fn membership(
+    async fn survey(
         &self,
         gate: &GateConfig,
         peer_url: Option<&str>,
-    ) -> Box<dyn Membership + '_> {
-        let (site, gate) = (Site::read(self, gate, peer_url).await, gate.clone());
-        Box::new(Joining { etcd: self, gate, site, cluster: OnceCell::new(), learner: 0 })
+        each: Duration,
+    ) -> (Survey, Box<dyn Membership + '_>) {
+        let (site, each) = (Site::read(self, gate, peer_url).await, each.max(ASK));
+        let (cluster, own) = tokio::join!(Cluster::ask(self, each), self.own.status(each));
+        let answers = !matches!(
+            own,
+            Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })
+        );
+        let joining = Joining { etcd: self, site, cluster };
+        (joining.check(gate, answers, each).await, Box::new(joining))
     }
 }
 
@@ -65,53 +76,25 @@ impl<'a> Joining<'a> {
         self.site.as_ref().map_err(String::clone)
     }
 
-    async fn cluster(&self, each: Duration) -> &Cluster {
-        self.cluster.get_or_init(|| Cluster::ask(self.etcd, each)).await
+    fn roster(&self) -> Roster<'a> {
+        self.cluster.roster(self.etcd)
     }
 
-    async fn roster(&self) -> Roster<'a> {
-        self.cluster(ASK).await.roster(self.etcd)
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl Membership for Joining<'_> {
-    async fn survey(&mut self, each: Duration) -> Survey {
-        self.check(each.max(ASK)).await
+    fn may_vote(&self) -> bool {
+        self.site.iter().all(Site::may_be_voter)
     }
 
-    fn service(&self) -> Result<Service, String> {
-        Ok(self.site()?.service.clone())
-    }
-
-    fn other_directories(&self) -> Vec<PathBuf> {
-        self.site.iter().map(|site| site.storage.wal.clone()).collect()
-    }
-
-    async fn prepare(&mut self, _: Step<'_>) -> Result<(), String> {
-        self.etcd.forget_peers()
-    }
-
-    async fn list(&mut self) -> Result<Vec<Entry>, String> {
-        let (site, roster) = (self.site()?, self.roster().await);
+    /// Returns the entries at this member's address.
+    async fn list(&self) -> Result<Vec<Entry>, String> {
+        let (site, roster) = (self.site()?, self.roster());
         let (_, members) = roster.read().await.map_err(|failure| failure.to_string())?;
         let own = members.iter().filter(|member| is_at(member, &site.peer_urls));
         Ok(own.map(|member| Entry { id: member.id, votes: !member.is_learner }).collect())
     }
 
-    async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
-        let roster = self.roster().await;
-        roster.remove(id, end).await.map_err(|failure| format!("{id:x}: {failure}"))?;
-        // A follower may still list it, and it would be taken for the new learner.
-        while !matches!(roster.member(id).await, Ok(None)) {
-            Wait::until(end, POLL).again_or(format!("{id:x} is still listed")).await?;
-        }
-        Ok(())
-    }
-
-    async fn add(&mut self, step: Step<'_>) -> Result<(), String> {
-        let (site, roster, end) = (self.site()?, self.roster().await, step.end);
+    /// Lists the member as a learner, and returns its id.
+    async fn add(&self, end: Instant) -> Result<u64, String> {
+        let (site, roster) = (self.site()?, self.roster());
         let added = roster.add_learner(&site.peer_urls, end).await;
         let id = added.map_err(|failure| format!("cannot add a learner: {failure}"))?;
         let members = loop {
@@ -126,14 +109,12 @@ impl Membership for Joining<'_> {
         };
         let cluster = initial_cluster(&members, id, &self.etcd.member);
         site.join_file().write(&cluster).map_err(|error| site.failed(&error))?;
-        self.learner = id;
-        Ok(())
+        Ok(id)
     }
 
     /// Waits until the cluster lists the learner's name, which it publishes through the log.
-    async fn launch(&mut self, step: Step<'_>) -> Result<(), String> {
-        let (site, roster) = (self.site()?, self.roster().await);
-        let (id, end) = (self.learner, step.end);
+    async fn launch(&self, id: u64, end: Instant) -> Result<(), String> {
+        let (site, roster) = (self.site()?, self.roster());
         let slow = || {
             format!(
                 "the learner did not catch up in time: check that the other members reach {} and \
@@ -157,41 +138,48 @@ impl Membership for Joining<'_> {
              and the leader's for a refused peer certificate; check the peer URLs in `etcdctl member list`"
         ))
     }
+}
 
-    async fn promote(&mut self, step: Step<'_>) -> Result<(), String> {
-        let site = self.site()?;
-        site.join_file().remove().map_err(|error| site.failed(&error))?;
-        let promoted = self.roster().await.promote(self.learner, step.end).await;
-        promoted.map_err(|why| format!("cannot promote the learner: {why}"))
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Membership for Joining<'_> {
+    async fn prepare(&mut self, _: &Step) -> Result<(), String> {
+        self.etcd.forget_peers()
     }
 
-    async fn may_vote(&mut self) -> bool {
-        self.site.iter().all(Site::may_be_voter)
-    }
-
-    fn note_vote(&self) -> Result<(), String> {
-        let site = self.site()?;
-        if site.is_unfinished() {
-            site.join_file().remove().map_err(|error| site.failed(&error))?;
+    async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
+        let roster = self.roster();
+        roster.remove(id, end).await.map_err(|failure| format!("{id:x}: {failure}"))?;
+        // A follower may still list it, and it would be taken for the new learner.
+        while !matches!(roster.member(id).await, Ok(None)) {
+            Wait::until(end, POLL).again_or(format!("{id:x} is still listed")).await?;
         }
         Ok(())
     }
 
-    async fn standing(&mut self, before: &Prepared, end: Instant) -> Standing {
-        if !self.may_vote().await {
-            return Standing::Apart(format!("{} has not joined", self.etcd.member));
-        }
-        let scan = end.saturating_duration_since(Instant::now()).max(ASK);
-        let served = compare::serves(self.etcd, before, scan).await;
-        served.map_or_else(Standing::Unknown, Standing::Serves)
+    async fn enter(&mut self, step: &Step) -> Result<(), String> {
+        let learner = self.add(step.end).await?;
+        self.launch(learner, step.end).await?;
+        let site = self.site()?;
+        site.join_file().remove().map_err(|error| site.failed(&error))?;
+        let promoted = self.roster().promote(learner, step.end).await;
+        promoted.map_err(|why| format!("cannot promote the learner: {why}"))
     }
 
-    async fn witness(&mut self) -> Witness {
-        Cluster::ask(self.etcd, ASK).await.witness()
-    }
-
-    async fn adopt_history(&mut self, _: &Witness) {
-        self.etcd.lineage.follow_cluster().await;
+    async fn compare(&mut self, goal: Goal<'_>) -> Compared {
+        let (etcd, may_vote) = (self.etcd, self.may_vote());
+        let standing = async {
+            if !may_vote {
+                return Standing::Apart(format!("{} has not joined", etcd.member));
+            }
+            let served = compare::serves(etcd, goal).await;
+            if served.is_ok() && goal.is_marked {
+                etcd.lineage.follow_cluster().await;
+            }
+            served.map_or_else(Standing::Unknown, Standing::Serves)
+        };
+        let (standing, cluster) = tokio::join!(standing, Cluster::ask(etcd, ASK));
+        Compared { standing, may_vote, witness: cluster.witness() }
     }
 }
 

@@ -16,13 +16,15 @@ use super::super::preflight::{ESTIMATE, cannot_catch_up};
 use super::super::replica::Comparison;
 use super::survivor::until;
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::action::{Precondition, Preflight, Prepared, Witness};
+use crate::action::step::Step;
+use crate::action::{Precondition, Preflight};
 use crate::host::GateConfig;
 use crate::member::membership::{
-    Entry, JoinStyle, Joins, Membership, OldData, Promotion, Standing, Step, Survey,
+    Compared, Entry, Goal, Joiner, Joins, Membership, OldData, Promotion, Standing, Survey,
 };
 use crate::member::service::Service;
 use crate::member::wait::Wait;
+use crate::observe::lineage::Lineage;
 
 /// The longest undo of a failed join on a starved host: three surveys of 16 s, 40 s for the removal, and
 /// two kills of 20 s.
@@ -30,10 +32,7 @@ const UNDO_MAX: Duration = Duration::from_secs(130);
 
 /// A ledger with the table `declare`, which a rejoin needs.
 #[derive(Debug)]
-pub(in super::super) struct JoiningLedger(
-    pub(in super::super) LedgerAdapter,
-    pub(in super::super) Arc<Declare>,
-);
+struct JoiningLedger(LedgerAdapter, Arc<Declare>);
 
 struct Joining<'a> {
     ledger: &'a LedgerAdapter,
@@ -41,20 +40,51 @@ struct Joining<'a> {
     comparison: Comparison,
 }
 
+impl LedgerAdapter {
+    pub(in super::super) fn joiner(&self) -> Option<Joiner> {
+        Some(Joiner {
+            system: Arc::new(JoiningLedger(self.clone(), self.declare.clone()?)),
+            lineage: Lineage::default(),
+            promotion: Promotion::BeforeCatchUp,
+            copies: false,
+            undo: UNDO_MAX,
+            patience: self.verify,
+        })
+    }
+}
+
 #[async_trait]
 impl Joins for JoiningLedger {
-    fn style(&self) -> JoinStyle {
-        let (undo, patience) = (UNDO_MAX, self.0.verify);
-        JoinStyle { promotion: Promotion::BeforeCatchUp, copies: false, undo, patience }
-    }
-
-    async fn membership(&self, _: &GateConfig, _: Option<&str>) -> Box<dyn Membership + '_> {
+    async fn survey(
+        &self,
+        _: &GateConfig,
+        _: Option<&str>,
+        _: Duration,
+    ) -> (Survey, Box<dyn Membership + '_>) {
         let Self(ledger, declare) = self;
-        Box::new(Joining { ledger, declare, comparison: Comparison::new(ledger.caller) })
+        let it = Joining { ledger, declare, comparison: Comparison::new(ledger.caller) };
+        let now = ledger.ask(ASK).await;
+        let (mut conditions, witness) = (it.conditions(&now).await, now.witness());
+        conditions.extend(cannot_catch_up(&witness));
+        let preflight = Preflight { estimate: Some(ESTIMATE), ..Preflight::new(conditions) };
+        let is_learner =
+            |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
+        let entry = it.own_id(&now).map(|id| Entry { id, votes: !is_learner(id) });
+        let survey = Survey {
+            donor: now.leader().map(|(leader, _)| leader.member.clone()),
+            old_ids: Vec::from_iter(it.listed_id(&now)),
+            listed: Ok(Vec::from_iter(entry)),
+            ..Survey::new(preflight, witness, OldData::Refused { is_vacant: None }, it.service())
+        };
+        (survey, Box::new(it))
     }
 }
 
 impl Joining<'_> {
+    fn service(&self) -> Result<Service, String> {
+        self.ledger.service.clone().ok_or_else(|| "configure [member_process]".to_owned())
+    }
+
     /// Finds the id under which the leader lists this member's address.
     fn listed_id(&self, now: &Cluster<'_>) -> Option<u64> {
         let own = self.ledger.nodes.iter().find(|node| node.member == self.ledger.member)?;
@@ -105,29 +135,6 @@ impl Joining<'_> {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Membership for Joining<'_> {
-    async fn survey(&mut self, _: Duration) -> Survey {
-        let now = self.ledger.ask(ASK).await;
-        let (mut conditions, witness) = (self.conditions(&now).await, now.witness());
-        conditions.extend(cannot_catch_up(&witness));
-        let preflight = Preflight { estimate: Some(ESTIMATE), ..Preflight::new(conditions) };
-        Survey {
-            donor: now.leader().map(|(leader, _)| leader.member.clone()),
-            old_ids: Vec::from_iter(self.listed_id(&now)),
-            ..Survey::new(preflight, witness, OldData::Refused { is_vacant: None })
-        }
-    }
-
-    fn service(&self) -> Result<Service, String> {
-        self.ledger.service.clone().ok_or_else(|| "configure [member_process]".to_owned())
-    }
-
-    async fn list(&mut self) -> Result<Vec<Entry>, String> {
-        let now = self.ledger.ask(ASK).await;
-        let is_learner =
-            |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
-        Ok(Vec::from_iter(self.own_id(&now).map(|id| Entry { id, votes: !is_learner(id) })))
-    }
-
     async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
         self.ledger.take_out(id, end).await.map_err(|stuck| {
             let remove = shell::quorate("proposal create remove-member")
@@ -139,11 +146,8 @@ impl Membership for Joining<'_> {
         })
     }
 
-    async fn launch(&mut self, _: Step<'_>) -> Result<(), String> {
-        self.service()?.start().await
-    }
-
-    async fn promote(&mut self, step: Step<'_>) -> Result<(), String> {
+    async fn enter(&mut self, step: &Step) -> Result<(), String> {
+        self.service()?.start().await?;
         let (member, end, mut said) = (&self.ledger.member, step.end, String::new());
         loop {
             let now = self.ledger.ask(ASK).await;
@@ -176,26 +180,29 @@ impl Membership for Joining<'_> {
         }
     }
 
-    async fn standing(&mut self, before: &Prepared, _: Instant) -> Standing {
-        let ledger = self.ledger;
-        if !self.declare.runs() {
-            return Standing::Outside("the member does not run".to_owned());
-        }
+    async fn compare(&mut self, goal: Goal<'_>) -> Compared {
+        let (ledger, runs) = (self.ledger, self.declare.runs());
         let now = ledger.ask(ASK).await;
-        match ledger.serves(&ledger.member, before, &now, &mut self.comparison).await {
-            Ok(()) => match lost(&before.witness, None, &now) {
-                Some(loss) => Standing::Apart(loss),
-                None => {
-                    Standing::Serves("it votes, holds the leader's data and takes writes".into())
-                }
-            },
-            Err(why) if self.is_voter(&now) == Some(false) => Standing::Outside(why),
-            Err(why) => Standing::Unknown(why),
-        }
-    }
-
-    async fn witness(&mut self) -> Witness {
-        self.ledger.ask(ASK).await.witness()
+        let standing = if runs {
+            match ledger
+                .serves(&ledger.member, (goal.key, goal.before), &now, &mut self.comparison)
+                .await
+            {
+                Ok(()) => lost(goal.before, None, &now).map_or_else(
+                    || {
+                        Standing::Serves(
+                            "it votes, holds the leader's data and takes writes".into(),
+                        )
+                    },
+                    Standing::Apart,
+                ),
+                Err(why) if self.is_voter(&now) == Some(false) => Standing::Outside(why),
+                Err(why) => Standing::Unknown(why),
+            }
+        } else {
+            Standing::Outside("the member does not run".to_owned())
+        };
+        Compared { standing, may_vote: false, witness: now.witness() }
     }
 }
 

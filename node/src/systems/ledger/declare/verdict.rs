@@ -85,7 +85,15 @@ impl LedgerAdapter {
             Method::Exec if still_members(declared, &now.cluster) => {
                 (Effect::Ineffective, "dead ids are still members".to_owned())
             }
-            Method::Exec => self.takes_a_write(declare, prepared, &now.cluster, &[survivor]).await,
+            Method::Exec => {
+                self.takes_a_write(
+                    declare,
+                    (prepared.plan.digest, before),
+                    &now.cluster,
+                    &[survivor],
+                )
+                .await
+            }
         }
     }
 
@@ -139,7 +147,13 @@ impl LedgerAdapter {
         if let Some(behind) = lost(declare, before, survivor, after, &seat.member) {
             return ineffective(format!("the seat is behind: {behind}"));
         }
-        self.takes_a_write(declare, prepared, cluster, &[survivor, &seat.member]).await
+        self.takes_a_write(
+            declare,
+            (prepared.plan.digest, before),
+            cluster,
+            &[survivor, &seat.member],
+        )
+        .await
     }
 }
 

@@ -12,7 +12,7 @@ use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version};
 use super::measure::read_request;
 use super::{ASK, Declare};
-use crate::action::Prepared;
+use crate::action::Witness;
 
 const KEY: &str = "quorate/verify";
 
@@ -24,14 +24,14 @@ impl LedgerAdapter {
     pub(in super::super) async fn takes_a_write(
         &self,
         declare: &Declare,
-        prepared: &Prepared,
+        (plan, before): (Digest, &Witness),
         now: &Cluster<'_>,
         readers: &[&str],
     ) -> (Effect, String) {
         let Some((leader, says)) = now.leader() else {
             return (Effect::Ineffective, "no leader that all name and that answers".to_owned());
         };
-        let of = format!("{}\n{}\n", prepared.plan.digest, prepared.witness.digest());
+        let of = format!("{plan}\n{}\n", before.digest());
         let key = &Digest::of(of.as_bytes()).as_bytes()[..16].to_vec();
         let value = key.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let set = SetEntity { key: KEY.to_owned(), value: value.clone().into_bytes() };

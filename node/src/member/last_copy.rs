@@ -10,6 +10,29 @@ use crate::member::copies::Copies;
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
 
+/// A data directory of which a demotion may discard some.
+#[derive(Debug, Clone)]
+pub(crate) struct Discardable {
+    pub(crate) data_dir: PathBuf,
+    /// The [`folder`] for its copies.
+    pub(crate) folder: PathBuf,
+    /// Whether the link with this relative path leads to more of the data.
+    pub(crate) is_data: fn(&Path) -> bool,
+}
+
+impl Discardable {
+    /// Returns its copies, unless the directory is missing.
+    pub(crate) async fn copies(self) -> Result<Option<Copies>, String> {
+        let Self { data_dir, folder, is_data } = self;
+        let listed = quorate_platform::blocking::run(move || {
+            let is_missing = matches!(data_dir.try_exists(), Ok(false));
+            let found = (!is_missing).then(|| copies(&data_dir, &folder, is_data));
+            found.transpose().map_err(|why| format!("cannot list {}: {why}", data_dir.display()))
+        });
+        listed.await.map_err(|why| why.to_string())?
+    }
+}
+
 /// Returns the folder for the copies of `data_dir`: the `configured` one, or else one of the agent's.
 pub(crate) fn folder(
     (site, table): (&Site<'_>, &Table),
@@ -27,11 +50,7 @@ pub(crate) fn folder(
 
 /// Returns the copies of `data_dir` in `folder`. They leave out links and sockets, and include the
 /// target of each link to an outside directory whose relative path `is_data`. This call blocks.
-pub(crate) fn copies(
-    data_dir: &Path,
-    folder: &Path,
-    is_data: impl Fn(&Path) -> bool,
-) -> io::Result<Copies> {
+fn copies(data_dir: &Path, folder: &Path, is_data: impl Fn(&Path) -> bool) -> io::Result<Copies> {
     let root = resolved(data_dir);
     let (mut omitted, mut others, mut open) = (Vec::new(), Vec::new(), vec![PathBuf::new()]);
     while let Some(above) = open.pop() {

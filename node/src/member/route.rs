@@ -6,7 +6,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::terminal;
 use serde::Deserialize;
 
-use crate::action::Order;
+use crate::action::step::Step;
 use crate::host::program::Program;
 use crate::member::site::Site;
 use crate::remediations::table::{AdapterConfigError, Table};
@@ -38,9 +38,9 @@ impl Route {
         }))
     }
 
-    pub(crate) async fn switch(&self, primary: &MemberId, order: &Order) -> Result<(), String> {
+    pub(crate) async fn switch(&self, primary: &MemberId, step: &Step) -> Result<(), String> {
         let command = self.switch.env("QUORATE_PRIMARY", primary);
-        command.succeeds_for(order).await.map(drop)
+        command.succeeds_in(step).await.map(drop)
     }
 
     /// Checks that clients are sent to `primary`.
