@@ -48,6 +48,8 @@ pub const ALL: &[Mutant] = &[
         "a copy of an agent reports an outcome while the original is still acting"),
     mutant("undo-asks-nobody", "single-effect", "late-undo",
         "a partitioned agent undoes its ban while another agent is acting"),
+    mutant("new-host-follows-start", "authority", "start-holds",
+        "a host that has replaced another starts its member after an earlier start"),
     mutant("any-agent-calls-a-member-crashed", "authority", "crashes",
         "an agent gets another member's restart past a storm"),
     mutant("start-under-a-declaration", "authority", "crashes",
@@ -82,6 +84,8 @@ pub const ALL: &[Mutant] = &[
         "a member counts as stopped on a host because that was replaced"),
     mutant("device-outlives-its-host", "one-writer", "former-host",
         "the fence device of a former host proves that the member's new host is off"),
+    mutant("start-holds-serving-cluster", "no-harm", "start-holds",
+        "an agent holds its member for a start although the cluster serves"),
     mutant("start-replaces-a-process", "no-harm", "crashes",
         "the start of a crashed member goes on although the member may run"),
     mutant("rotation-replaces-host", "no-harm", "former-host",
@@ -112,6 +116,8 @@ pub const ALL: &[Mutant] = &[
         "a restored declaration that ends well hides the lost choice of another survivor"),
     mutant("second-restore-forgets-the-start", "no-forgetting", "settlements",
         "a backup that is restored twice forgets that its survivor has started"),
+    mutant("start-hold-ends-early", "progress", "start-holds",
+        "an agent ends its hold while the start is still open"),
     mutant("kept-survivor-stays-different", "progress", "settlements",
         "a settlement that keeps the log's survivor never ends the difference"),
     mutant("lost-number-counts", "honest-outcome", "settlements",
@@ -803,6 +809,22 @@ const DISKS: &[(&str, &str)] = &[
     ("loss-ignores-marks", "last-copy"),
     ("unrelated-is-unknown", "last-copy"),
 ];
+
+/// The same for `sim --members`.
+const MEMBERS: &[(&str, &str)] = &[
+    ("tombstone-not-asked", "dead-stays-dead"),
+    ("gate-opens-when-offline", "dead-stays-dead"),
+    ("gate-believes-dates-ahead", "dead-stays-dead"),
+    ("start-by-hand-goes-on", "dead-stays-dead"),
+    ("start-holds-serving-cluster", "no-harm"),
+    ("start-hold-ends-early", "progress"),
+];
+
+/// Returns the mutants of `sim --members --mutants`.
+#[must_use]
+pub fn of_members() -> Vec<Mutant> {
+    without_scenes(MEMBERS)
+}
 
 /// Returns the mutants of `sim --lifecycle --mutants`.
 #[must_use]

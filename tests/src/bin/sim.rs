@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use clap::{ArgGroup, Parser};
 use quorate_tests::client::random;
 use quorate_tests::hunt::MutantResult;
-use quorate_tests::mutants::{ALL, Mutant, of_disks, of_lifecycle};
+use quorate_tests::mutants::{ALL, Mutant, of_disks, of_lifecycle, of_members};
 use quorate_tests::scenes::Scene;
 use quorate_tests::sim::options::RunOptions;
 use quorate_tests::sim::run::run;
@@ -74,6 +74,9 @@ struct Options {
     /// Bring members back on emptied, rolled-back and foreign disks, and check their starts and the signed loss
     #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "recovery", "lifecycle"])]
     disks: bool,
+    /// Let members crash, hang, and be held and started by hand, in a cluster that needs first and cold starts
+    #[arg(long, conflicts_with_all = ["scene", "honest", "recovery", "lifecycle", "disks", "parties"])]
+    members: bool,
     /// Run N organisations, from 4 to 7, of which (N - 1) / 3 use all their keys freely
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(4..=7))]
     #[arg(conflicts_with_all = ["scene", "honest", "recovery", "lifecycle", "disks", "mutants"])]
@@ -110,6 +113,7 @@ impl Options {
             is_honest: self.honest,
             is_lifecycle: self.lifecycle,
             is_disks: self.disks,
+            is_members: self.members,
             parties: self.parties,
             ..usual
         }
@@ -221,6 +225,8 @@ fn row_suffix(options: &Options) -> String {
         "-lifecycle".to_owned()
     } else if options.disks {
         "-disks".to_owned()
+    } else if options.members {
+        "-members".to_owned()
     } else if let Some(count) = options.parties {
         format!("-{count}-parties")
     } else if options.simulated_hours > Some(1) {
@@ -239,6 +245,8 @@ fn hunt(options: &Options) -> ExitCode {
         of_lifecycle()
     } else if options.disks {
         of_disks()
+    } else if options.members {
+        of_members()
     } else {
         ALL.to_vec()
     };
@@ -246,7 +254,9 @@ fn hunt(options: &Options) -> ExitCode {
     let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
         // The default simulation recovers no cluster.
-        None if mutant.breaks == "progress" && !options.recovery => "--lifecycle".to_owned(),
+        None if mutant.breaks == "progress" && !options.recovery && !options.members => {
+            "--lifecycle".to_owned()
+        }
         None => options.course().to_string(),
     };
     let next = AtomicUsize::new(0);
@@ -269,7 +279,7 @@ fn hunt(options: &Options) -> ExitCode {
     let caught = found.iter().filter(|caught| caught.after_seeds.is_some()).count();
     if options.json {
         println!("{}", serde_json::json!({ "caught": caught, "of": all.len(), "mutants": found }));
-    } else if options.lifecycle || options.disks {
+    } else if options.lifecycle || options.disks || options.members {
         println!("{caught} of {} mutants caught", all.len());
     } else {
         print_by_guarantee(&found);

@@ -1,4 +1,4 @@
-//! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again.
+//! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again, and is stopped if it runs.
 //!
 //! A readmission counts only if it ends effective, and a member that only unstarted declarations
 //! listed may be the next survivor. Any member may, if the voted text accepts an unknown loss.
@@ -52,6 +52,11 @@ impl Guarantee for DeadStaysDead {
             }
             Event::MemberStarted { member, .. } if self.now.isolated.contains(*member) => {
                 Err(format!("{member} is isolated and starts"))
+            }
+            Event::MemberKeepsRunning { member }
+                if self.now.members.contains(*member) || self.now.isolated.contains(*member) =>
+            {
+                Err(format!("{member} is shut out and keeps running"))
             }
             _ => Ok(()),
         }

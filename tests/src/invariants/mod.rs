@@ -94,6 +94,8 @@ pub enum Event<'a> {
         /// True time, in milliseconds since 1970.
         at_ms: u64,
     },
+    /// A member still runs, long after the last decision that could shut it out, beside an agent that follows the log.
+    MemberKeepsRunning { member: &'a str },
     /// The party of this name may sign anything.
     ByzantineParty(&'a str),
     /// The party of this name follows the protocol.

@@ -196,5 +196,8 @@ async fn carried_out(people: &[Party; 3]) {
 /// Asks the first member's gate, on a clock that is right.
 fn gate_opens(stage: &Stage) -> bool {
     let config = configure(&stage.genesis, MEMBERS[0]);
-    Gate::of(&config, Clock::new(log_time)).expect("a gate").decide(Means::Ordinary).is_ok()
+    let now = log_time();
+    let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
+    // A gate blocks, which a simulated host must not do. On another thread it finds no agent.
+    std::thread::spawn(move || gate.decide(Means::Ordinary).is_ok()).join().expect("a decision")
 }

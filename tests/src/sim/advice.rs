@@ -4,9 +4,15 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
+use quorate_attest::export::{ExportVerifier, Root};
+use quorate_attest::leaf::{CanonicalLeaf, Leaf};
+use quorate_attest::log_time::CosignTime;
+use quorate_attest::number::LeafIndex;
 use quorate_ops::advice::read;
+use quorate_ops::audit::export_to;
 use quorate_ops::session::{Options, Session};
-use quorate_proto::planner::{ClusterState, Declare, PlannedStep, StopEvidence};
+use quorate_proto::planner::{ClusterState, Declare, PlannedStep, StopEvidence, VerifiedLog};
 
 use super::genesis::cluster;
 use super::party::Party;
@@ -30,6 +36,22 @@ pub(super) async fn state(session: &Session, charter: &Charter) -> Result<Cluste
     // The simulated system has no profile that could say so.
     state.answers.system.rejoins = true;
     Ok(state)
+}
+
+/// Downloads and verifies the log.
+pub(super) async fn log(session: &Session) -> Option<VerifiedLog> {
+    let (mut verifier, mut declared) = (ExportVerifier::new(Root::OwnCharter), LeafIndex::MIN);
+    let mut note = |index: LeafIndex, leaf: &CanonicalLeaf| {
+        if matches!(&**leaf, Leaf::Decision(it) if Declaration::declares(&it.proposal)) {
+            declared = index;
+        }
+    };
+    let mut push = |bytes: &[u8]| {
+        verifier.push(bytes, &mut note).expect("the log of honest coordinators");
+        Ok(())
+    };
+    export_to(session, &mut push).await.ok()?;
+    Some(VerifiedLog::new(verifier.finish(CosignTime::MAX).ok()?.history, declared))
 }
 
 /// Describes `steps` for the trace.

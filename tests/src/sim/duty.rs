@@ -41,7 +41,7 @@ pub(super) struct Duty {
     /// Whether a lost host can be started again.
     pub(super) can_start_hosts: bool,
     stage: Rc<Stage>,
-    people: Vec<Party>,
+    pub(super) people: Vec<Party>,
     /// The advice that was last written to the trace.
     traced: String,
     /// The proposals whose decision the operators have tried to re-issue.
@@ -156,7 +156,13 @@ impl Duty {
     }
 
     /// Opens a proposal. A later plan asks for the votes.
-    async fn propose(&self, kind: Kind, target: &str, executors: &[&str], params: &[String]) {
+    pub(super) async fn propose(
+        &self,
+        kind: Kind,
+        target: &str,
+        executors: &[&str],
+        params: &[String],
+    ) {
         let (person, stage) = (&self.people[0], &self.stage);
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
         stage.note(&person.label, format_args!("drafts {kind}: {}", params.join(", ")));

@@ -174,6 +174,19 @@ impl Genesis {
         all.map(|it| (it.uri(), self.authority.material(&it).expect("TLS"))).collect()
     }
 
+    /// Writes the TLS files of the agent `label` into `folder`.
+    pub(super) fn write_agent_tls(&self, folder: &Path, label: &str) {
+        self.write_tls(folder, &Identity::new(network(), Role::Agent, label).expect("an identity"));
+    }
+
+    fn write_tls(&self, folder: &Path, identity: &Identity) {
+        let issued = self.authority.issue(identity, Duration::from_secs(86_400)).expect("TLS");
+        std::fs::write(folder.join("tls.pem"), issued.certificate_pem()).expect("a file");
+        std::fs::write(folder.join("ca.pem"), self.authority.certificate_pem()).expect("a file");
+        key_file::create_secret(&folder.join("tls.key"), issued.key_pem().as_bytes())
+            .expect("a key");
+    }
+
     fn folder(&self, id: u64) -> PathBuf {
         self.folder.path().join(host(id))
     }
@@ -185,14 +198,10 @@ impl Genesis {
             std::fs::write(folder.join(name), bytes).expect("a file");
         };
         let identity = Identity::coordinator(network(), id).expect("an identity");
-        let issued = self.authority.issue(&identity, Duration::from_secs(86_400)).expect("TLS");
-        write("tls.pem", issued.certificate_pem().as_bytes());
-        write("ca.pem", self.authority.certificate_pem().as_bytes());
+        self.write_tls(&folder, &identity);
         write("charter.leaf", &self.first_charter_of(id).to_bytes());
-        let secrets = |name: &str| folder.join(name);
-        key_file::create_secret(&secrets("tls.key"), issued.key_pem().as_bytes()).expect("a key");
         let key = secret(cosign_seed(id));
-        key_file::create(&secrets("cosign.pem"), &key, cosigner(id).vkey()).expect("a key");
+        key_file::create(&folder.join("cosign.pem"), &key, cosigner(id).vkey()).expect("a key");
         write("coordinator.toml", self.text(id).as_bytes());
     }
 
@@ -281,7 +290,7 @@ pub(super) fn seed_of(label: &str) -> u8 {
     seed.and_then(|seed| u8::try_from(seed).ok()).expect("somebody of the charter")
 }
 
-fn secret_of(label: &str) -> SecretKey {
+pub(super) fn secret_of(label: &str) -> SecretKey {
     if OPERATORS.contains(&label) || MEMBERS.contains(&label) {
         return secret(seed_of(label));
     }

@@ -19,6 +19,8 @@ pub struct RunOptions {
     pub is_lifecycle: bool,
     /// Faults of the members' [`disks`](super::disks) replace the storms, and no other option counts.
     pub is_disks: bool,
+    /// Faults of the [`members`](super::members) replace those of the coordinators. Only `storm` counts too.
+    pub is_members: bool,
     /// The number of [`parties`](super::parties), of which f are Byzantine. Only `storm` counts too.
     pub parties: Option<u64>,
     /// The number of storms, with quiet minutes between them.
@@ -33,6 +35,7 @@ impl Default for RunOptions {
             is_recovery: false,
             is_lifecycle: false,
             is_disks: false,
+            is_members: false,
             parties: None,
             storms: 1,
         }
@@ -55,6 +58,9 @@ impl Display for RunOptions {
         }
         if self.is_disks {
             return f.write_str("--disks");
+        }
+        if self.is_members {
+            return write!(f, "--members --storm {}", self.storm.as_secs());
         }
         if let Some(count) = self.parties {
             return write!(f, "--parties {count} --storm {}", self.storm.as_secs());

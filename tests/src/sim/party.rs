@@ -28,7 +28,7 @@ use crate::seed::Seed;
 use crate::statements;
 
 /// How long a caller tries.
-const CALL_WITHIN: Duration = Duration::from_secs(4);
+pub(super) const CALL_WITHIN: Duration = Duration::from_secs(4);
 
 /// An operator, or the process that signs for an agent.
 #[derive(Clone)]

@@ -20,8 +20,9 @@ use super::recovery::{self, Losses};
 use super::shipped::ShippedDefaults;
 use super::stage::{Phase, Stage};
 use super::verdict::Verdict;
-use super::watcher::Watcher;
-use super::{audit, declaring_operators, disks, duty, lifecycle, operator, parties, replayer};
+use super::{
+    audit, declaring_operators, disks, duty, lifecycle, members, operator, parties, replayer,
+};
 use crate::history::Answer;
 use crate::seed::Seed;
 
@@ -40,6 +41,9 @@ pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
     }
     if let Some(count) = course.parties {
         return parties::run(seed, count, course);
+    }
+    if course.is_members {
+        return members::run(seed, course);
     }
     if course.is_disks {
         let (verdict, trace) = disks::run(Seed::fixed(seed));
@@ -82,12 +86,10 @@ pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
         sim.client("declaring-operators", declaring_operators::work(Rc::clone(&stage), own));
     }
     let faults = Faults::new(&stage, machines, Seed::fixed(chance.number()));
-    let watcher = Watcher::new(&stage);
     let old_disks = OldDisks::new(&stage, course.is_honest, Seed::fixed(seed.rotate_left(32)));
-    let gates = Gates::new(&stage, Seed::fixed(seed.rotate_left(16)));
+    let gates = Gates::new(&stage, &agents, Seed::fixed(seed.rotate_left(16)));
     let healed = Duration::ZERO;
-    let mut run =
-        Run { sim, stage, faults, faulty, old_disks, gates, watcher, healed, losses: None };
+    let mut run = Run { sim, stage, faults, faulty, old_disks, gates, healed, losses: None };
     run.start();
     for _ in 1..course.storms {
         run.storm(course.storm);
@@ -145,7 +147,6 @@ struct Run {
     faulty: ByzantineSet,
     old_disks: OldDisks,
     gates: Gates,
-    watcher: Watcher,
     losses: Option<Losses>,
     /// From the end of the faults to a new certified decision.
     healed: Duration,
@@ -154,15 +155,11 @@ struct Run {
 impl Run {
     /// Advances all hosts by one step.
     fn step(&mut self) {
-        if let Err(error) = self.sim.step() {
-            self.stage.violated("no-panic", error);
-        }
-        self.stage.set_now(self.sim.elapsed());
-        self.watcher.look();
+        self.gates.advance(&mut self.sim);
         self.faults.step(&mut self.sim);
         self.faulty.step();
         self.old_disks.step(&mut self.sim);
-        self.gates.step();
+        self.gates.step(&mut self.sim);
         if let Some(losses) = &mut self.losses {
             losses.step(&self.stage, &mut self.sim);
         }
@@ -261,7 +258,7 @@ impl Run {
             fail: count(Answer::Fail),
             unknown: count(Answer::Unknown),
             is_recovery: self.stage.is_recovery(),
-            decisions: self.watcher.decisions(),
+            decisions: self.gates.watcher.borrow().decisions(),
             healed_ms: u64::try_from(self.healed.as_millis()).expect("a short run"),
             violations: self.stage.violations.borrow().clone(),
             ..Verdict::default()

@@ -1,11 +1,8 @@
 //! The defaults that the real `quorate init` writes.
 
-use std::path::PathBuf;
-
 use quorate_attest::charter::Charter;
 use quorate_node::Config;
-use quorate_node::execute::Deadlines;
-use quorate_node::playbook::{Playbook, Registry};
+use quorate_node::probe::ProbeConfig;
 use tempfile::TempDir;
 
 use super::genesis::{CLUSTER, MEMBERS};
@@ -13,8 +10,7 @@ use crate::{binary, settings};
 
 /// The output of `init` for the simulated cluster. Nothing of it is started.
 pub struct ShippedDefaults {
-    /// An agent's configuration.
-    pub agent: Config,
+    agent: Config,
     charter: Charter,
     _folder: TempDir,
 }
@@ -42,22 +38,12 @@ impl ShippedDefaults {
         *charter = Charter { skew, max_age, class, budget, rule, playbook, ..charter.clone() };
     }
 
-    /// Returns an executor's time limits.
-    #[must_use]
-    pub fn deadlines(&self) -> Deadlines {
-        let Config { probe, execute, verify, .. } = &self.agent;
-        Deadlines { measure: probe.timeout, execute: *execute, verify: *verify }
-    }
-
-    /// Loads the agent's playbooks.
-    #[must_use]
-    pub fn playbooks(&self) -> Registry {
-        let files = self.agent.playbooks.iter().flat_map(|it| it.read_dir().expect("a directory"));
-        let mut paths: Vec<PathBuf> = files.map(|file| file.expect("a file").path()).collect();
-        paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
-        paths.sort();
-        let text = |path| std::fs::read_to_string(path).expect("a file");
-        let parse = |path| Playbook::parse(&text(path)).expect("a playbook");
-        Registry::new(paths.into_iter().map(parse).collect())
+    /// Copies the probe's settings, the time limits and the playbooks into `config`.
+    pub fn configure(&self, config: &mut Config) {
+        let Config { probe, execute, verify, playbooks, automation, .. } = self.agent.clone();
+        let (own, peers) = (config.probe.own.take(), std::mem::take(&mut config.probe.peers));
+        config.probe = ProbeConfig { own, peers, ..probe };
+        (config.execute, config.verify) = (execute, verify);
+        (config.playbooks, config.automation) = (playbooks, automation);
     }
 }

@@ -1,8 +1,9 @@
 //! The shared state of one run. A single thread runs everything, so nothing is locked.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::rc::Rc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
@@ -15,8 +16,10 @@ use quorate_coordinator::replica::raft::membership::roster;
 use quorate_coordinator::signer::SignerHandle;
 
 use super::environment::{EPOCH, since_1970};
+use super::fake_member::{FakeMember, FakeMembers, Process};
 use super::genesis::Genesis;
 use super::guarded::Activity;
+use super::operating_system::OperatingSystem;
 use super::parties::cast::Cast;
 use super::replayer::SignedStatement;
 use super::shipped::ShippedDefaults;
@@ -77,12 +80,17 @@ pub struct Stage {
     pub shipped: Option<ShippedDefaults>,
     /// The organisations, in a run of [`parties`](super::parties).
     pub cast: Option<Cast>,
+    /// Whether this is a run of [`members`](super::members).
+    pub plays_members: bool,
+    /// The members' processes.
+    pub members: FakeMembers,
     /// The leaves that honest coordinators have applied.
     pub leaves: RefCell<Vec<Vec<u8>>>,
     /// When members were declared dead.
     pub declared: Cell<Option<Duration>>,
     /// The violations.
     pub violations: RefCell<Vec<String>>,
+    pub(super) operating_system: OnceCell<Rc<OperatingSystem>>,
     activities: (Sender<Activity>, Receiver<Activity>),
     lies: (Sender<String>, Receiver<String>),
     /// The ids of requests to which a Byzantine coordinator made up the response.
@@ -99,8 +107,17 @@ impl Stage {
     /// An empty stage.
     #[must_use]
     pub fn new(genesis: Genesis) -> Self {
+        let members = FakeMembers::default();
+        for line in &genesis.charter.statement.member {
+            let mut member = FakeMember::default();
+            member.start(Process::default());
+            members.record().members.insert(line.member.to_string(), member);
+        }
         Self {
             genesis,
+            plays_members: false,
+            members,
+            operating_system: OnceCell::new(),
             live: RefCell::default(),
             history: RefCell::default(),
             board: RefCell::default(),
@@ -170,6 +187,16 @@ impl Stage {
     /// Returns whether this is a run of [`recovery`](super::recovery).
     pub fn is_recovery(&self) -> bool {
         self.shipped.is_some()
+    }
+
+    /// Returns whether the agents' own monitors observe and vote.
+    pub fn has_real_voter(&self) -> bool {
+        self.shipped.is_some() || self.cast.is_some() || self.plays_members
+    }
+
+    /// Returns the hosts' operating system. The first call installs it, with the stage's own members.
+    pub fn operating_system(self: &Rc<Self>) -> &OperatingSystem {
+        self.operating_system.get_or_init(|| OperatingSystem::install(Rc::<Self>::downgrade(self)))
     }
 
     /// Returns the run's phase.

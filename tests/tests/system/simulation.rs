@@ -137,3 +137,16 @@ fn two_of_seven_parties_prevent_neither_a_ban_nor_their_expulsion() {
     let trace = with_parties("7", "2");
     assert!(trace.contains("the Byzantine parties are expelled"), "{trace}");
 }
+
+#[test]
+#[ignore = "two runs of half a minute"]
+fn agents_start_a_cluster_and_keep_its_outcast_stopped_and_the_seed_gives_the_same_trace() {
+    let run = || {
+        let arguments = ["--members", "--storm", "20", "--reproduce", "1"];
+        let run = Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments).output();
+        String::from_utf8(run.expect("the simulation runs").stdout).expect("text")
+    };
+    let first = run();
+    assert!(first.contains("starts alone") && first.ends_with("no violation\n"), "{first}");
+    assert!(first == run(), "two runs of one seed differ");
+}

@@ -5,7 +5,6 @@
 //! of the member [remains](Remains), and this agent saw it end or the probe's address refuses connections.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
@@ -30,7 +29,6 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Stops this agent's member, and tracks whether the stop was confirmed.
 pub struct Brake {
     member: MemberId,
-    manager: Option<Arc<dyn Stoppable>>,
     remains: Remains,
     /// They know the member's data directories, also where `[gate]` names none.
     adapters: Adapters,
@@ -71,15 +69,8 @@ impl Brake {
     }
 
     fn leaving(member: MemberId, remains: Remains) -> Self {
-        let manager = remains.manager.clone().map(|it| Arc::new(it) as Arc<dyn Stoppable>);
         let (adapters, obstacle) = (Adapters::none(), watch::Sender::new(None));
-        Self { member, manager, remains, adapters, marker: None, known: Mutex::default(), obstacle }
-    }
-
-    /// Replaces the manager that stops the member.
-    #[must_use]
-    pub fn with_manager(self, manager: Arc<dyn Stoppable>) -> Self {
-        Self { manager: Some(manager), ..self }
+        Self { member, remains, adapters, marker: None, known: Mutex::default(), obstacle }
     }
 
     /// Sets the adapters, which are asked for the member's data directories.
@@ -108,7 +99,7 @@ impl Brake {
     /// Returns the manager that stops the member, if this agent has one.
     #[must_use]
     pub fn manager(&self) -> Option<&dyn Stoppable> {
-        self.manager.as_deref()
+        self.remains.manager.as_ref().map(|it| it as &dyn Stoppable)
     }
 
     /// Stops the member if it is running, and returns whether the stop is confirmed. If the log
@@ -168,7 +159,7 @@ impl Brake {
     }
 
     async fn end_processes(&self) -> Halted {
-        let Some(manager) = &self.manager else {
+        let Some(manager) = &self.remains.manager else {
             return Halted::Unknown(format!("only {MANAGERS} could stop it"));
         };
         let halted = manager.halt(STOP).await;

@@ -1,52 +1,34 @@
-//! A member's host: the product's agent, and a supervisor that starts the member through the product's gate.
+//! A member's host: the product's agent, and a FAKE manager that starts the member through the product's gate.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
-use quorate_node::action::{Adapter, Permits};
-use quorate_node::adapters::Adapters;
+use quorate_node::action::Adapter as _;
+use quorate_node::app::Environment;
 use quorate_node::config::Automation;
-use quorate_node::control::Worker;
-use quorate_node::execute::preflight::Preflighter;
-use quorate_node::execute::record::Records;
-use quorate_node::execute::report::Reporter;
-use quorate_node::execute::{Deadlines, Executor, nonce_under, work};
-use quorate_node::gate;
 use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
-use quorate_node::gate::stopper::{Brake, Stopper};
-use quorate_node::gate::{Gate, GateState, Refusal, Start};
-use quorate_node::host::Boot;
-use quorate_node::host::clock::Clock;
-use quorate_node::host::identity::HostIdentity;
-use quorate_node::journal::{Journal, JournalHandle};
-use quorate_node::log::link::Link;
-use quorate_node::log::tail::{TrustKeeper, tail};
-use quorate_node::log::trust::{Anchor, Testimony, Trust, View};
-use quorate_node::playbook::Registry;
+use quorate_node::gate::{Gate, GateState, Means, Start};
+use quorate_node::log::trust::{Testimony, View};
 use quorate_node::probe::Reading;
-use quorate_node::probe::detect::Settings;
-use quorate_node::voter::monitor::{Monitor, Seen};
-use quorate_node::voter::vote::Guard;
-use quorate_platform::identity::Role;
-use tokio::sync::{mpsc, watch};
-use tokio_util::sync::CancellationToken;
+use quorate_node::{Agent, Config};
+use tokio::sync::mpsc;
 use turmoil::Sim;
 
 use super::system::{self, System};
-use super::world::{COORDINATORS, Host, MEMBERS, World};
-use crate::sim::gates::configure;
-use crate::sim::genesis::cluster;
-use crate::sim::party::Party;
-use crate::sim::stage::log_time;
+use super::world::{Host, MEMBERS, World};
+use crate::sim::genesis::secret;
+use crate::sim::installation::{Installation, environment, limit};
+use crate::sim::operating_system::{Advance, Command, Members, Status, lend};
 
 /// Between two probes, and between two attempts to start the member.
 const INTERVAL: Duration = Duration::from_millis(1_500);
-const FRESHNESS: Span = Span::from_secs(6);
+const FRESHNESS: Duration = Duration::from_secs(6);
 
 /// Puts the host on the network.
 pub(super) fn plug_in(sim: &mut Sim<'_>, world: &Rc<World>, host: &Rc<Host>) {
@@ -56,183 +38,115 @@ pub(super) fn plug_in(sim: &mut Sim<'_>, world: &Rc<World>, host: &Rc<Host>) {
 
 /// Runs the host from its boot until it loses power.
 async fn run(world: Rc<World>, host: Rc<Host>) -> turmoil::Result {
-    let party = Party::new(&world.stage, Role::Agent, host.member, world.fork());
-    let (folder, stop) = (host.agent_folder(), CancellationToken::new());
-    let journal = Journal::open(&host.journal(), &world.owner(&host))?;
-    let trust = trust(&host, &journal)?;
-    let (journal, clock) = (JournalHandle::task(journal), Clock::wall(log_time));
-    let (keeper, inbox, view) = TrustKeeper::new(trust, cluster(), journal.clone(), clock.clone());
-    for id in COORDINATORS {
-        tokio::spawn(tail(id, party.client_of([id]), inbox.clone(), stop.clone()));
+    // All hosts share the real boot id, so a boot has to erase it.
+    let path = GateState::path(&host.agent_folder());
+    if let Ok(state) = GateState::read_any(&path) {
+        GateState { heard: None, ..state }.write(&path)?;
     }
-    let link = Link::new(party.client.clone());
-    tokio::spawn(link.clone().follow_charter(view.clone()));
-    let (adapter, requests) = System::new();
-    let adapter = Arc::new(adapter);
-    let signer = Arc::new(world.signer(host.member, host.key.get()));
-    let identity = HostIdentity::new(&folder, signer.vkey().clone(), &host.pin.borrow().statement);
-    let (limit, permits) = (Duration::from_secs(5), Permits::default());
-    let executor = Executor {
-        name: signer.vkey().name().clone(),
-        cluster: cluster(),
-        signer,
-        nonce: nonce_under(host.name.as_bytes(), party.nonce()),
-        journal: journal.clone(),
-        adapters: Adapters::none().with(Arc::clone(&adapter) as Arc<dyn Adapter>),
-        quorum: Arc::new(link.clone()),
-        view: view.clone(),
-        clock,
-        deadlines: Deadlines { measure: limit, execute: limit, verify: limit },
-        permits: permits.clone(),
-        records: Records::new(&folder),
-    };
-    let preflighter = Preflighter::new(&executor, link, &folder).identified(identity.clone());
-    tokio::spawn(preflighter.run(stop.clone()));
-    let quorum = Arc::clone(&executor.quorum);
-    let reporter = Reporter::new(executor.name.clone(), journal, quorum, view.clone());
-    let (stopper, monitor) = stopper_and_monitor(&host, &executor, adapter);
-    let ((done, wake), (seen, readings)) = (mpsc::channel(1), mpsc::channel(MEMBERS.len()));
-    host.view.replace(Some(view.clone()));
+    let (config, (calls, requests)) = (install(&world, &host), mpsc::channel(1));
+    host.config.replace(Some(config.clone()));
+    let random = u128::from(world.fork().number()) << 64;
+    let running = Agent::start_in(
+        config,
+        Environment {
+            equip: Box::new(|adapters, permits| {
+                let system = System::new(calls, permits.clone());
+                adapters.without(&system.describe().kinds).with(Arc::new(system))
+            }),
+            ..environment(host.name.as_bytes(), random.to_be_bytes())
+        },
+    )?;
+    host.view.replace(Some(running.view()));
     tokio::select! {
         biased;
-        () = keep_state(&host, &identity, view) => {}
-        ended = keeper.run() => ended?,
-        ended = Worker { executor, stopper, done }.run(stop.clone()) => ended?,
-        ended = work::report(reporter, wake, stop.clone()) => ended?,
-        ended = monitor.run(readings, stop.clone()) => ended?,
-        () = system::serve(&world, &host, &permits, requests) => {}
-        () = supervise(&world, &host, seen) => {}
+        ended = running.ended() => ended?,
+        () = system::serve(&world, &host, requests) => {}
     }
     Err(format!("the agent on {} has ended", host.name).into())
 }
 
-/// Restores the verified state, as the start of an agent does.
-fn trust(host: &Host, journal: &Journal) -> turmoil::Result<Trust> {
-    let pin = host.pin.borrow();
-    let (anchor, state) = (Anchor::of(&pin), GateState::path(&host.agent_folder()));
-    let trust = match (journal.pinned(), GateState::read_any(&state)) {
-        (Some(pinned), _) => Trust::restart(anchor, pinned)?,
-        (None, Ok(former)) => Trust::new(anchor).remembering(&former.pinned),
-        (None, Err(_)) => Trust::new(anchor),
+/// Writes the host's present key and pin, and returns its configuration.
+fn install(world: &World, host: &Host) -> Config {
+    let installation = Installation {
+        host: &host.name,
+        member: host.member,
+        data_dir: &host.agent_folder(),
+        key: secret(host.key.get()),
+        pin: &host.pin.borrow(),
+        probed: &MEMBERS,
+        restart_ms: (1_000, 1_000),
     };
-    Ok(trust.pinning(&pin.statement))
+    let mut config = installation.write(&world.stage.genesis, world.stage.operating_system());
+    limit(&mut config, [5; 3]);
+    (config.gate, config.automation) = (host.place(), Automation::Off);
+    (config.probe.failures, config.probe.interval, config.probe.freshness) =
+        (2, INTERVAL, FRESHNESS);
+    config
 }
 
-fn stopper_and_monitor(
-    host: &Host,
-    executor: &Executor,
-    system: Arc<System>,
-) -> (Stopper, Monitor) {
-    let member = || host.member.parse().expect("a member");
-    let ((says, standstill), (tells, told)) =
-        (watch::channel(Default::default()), watch::channel(None));
-    let stopper = Stopper {
-        cluster: cluster(),
-        member: member(),
-        brake: Brake::new(member(), None, None).with_manager(system),
-        data_dir: host.agent_folder(),
-        journal: executor.journal.clone(),
-        standstill: says,
-        told,
-    };
-    let monitor = Monitor {
-        name: executor.name.clone(),
-        cluster: cluster(),
-        member: member(),
-        signer: Arc::clone(&executor.signer),
-        guard: Guard::beside(&host.folder.join(format!("key-{}.pem", host.key.get()))),
-        journal: executor.journal.clone(),
-        adapters: executor.adapters.clone(),
-        quorum: Arc::clone(&executor.quorum),
-        view: executor.view.clone(),
-        standstill,
-        told: tells,
-        fenced: watch::channel(BTreeMap::new()).1,
-        clock: executor.clock.clone(),
-        settings: Settings { failures: 2, freshness: FRESHNESS },
-        interval: INTERVAL,
-        shelf: Registry::default(),
-        automation: Automation::Off,
-    };
-    (stopper, monitor)
-}
-
-/// Writes the gate's files whenever the verified state changes, as the gatekeeper does.
-async fn keep_state(host: &Host, identity: &HostIdentity, mut view: watch::Receiver<View>) {
-    let path = GateState::path(&host.agent_folder());
-    // All hosts share the real boot id, so a boot has to erase it.
-    if let Ok(state) = GateState::read_any(&path) {
-        GateState { heard: None, ..state }.write(&path).expect("a file");
+impl Members for World {
+    fn manage(&self, host: &str, command: Command) -> BoxFuture<'static, Status> {
+        let host = self.host_named(host);
+        // The manager retries by itself, so a request to start adds nothing.
+        if command == Command::Stop {
+            self.stop(&host);
+        }
+        Box::pin(std::future::ready(if host.runs.get() {
+            Status::Runs(1)
+        } else {
+            Status::Stopped
+        }))
     }
-    loop {
-        let now = view.borrow_and_update().clone();
-        let _standing = identity.standing(now.history());
-        identity.record().expect("a file");
-        if let Some(pinned) = now.pinned() {
-            let state = GateState {
-                cluster: cluster(),
-                member: host.member.parse().expect("a member"),
-                pinned,
-                alarm: now.alarm().map(|alarm| alarm.heads().clone()),
-                dead_since: None,
-                heard: Boot::current().filter(|_| now.is_heard()),
-            };
-            state.write(&path).expect("a file");
-        }
-        if view.changed().await.is_err() {
-            return std::future::pending().await;
-        }
+
+    fn reach(&self, from: &str, member: &str) -> Option<Reading> {
+        let from = self.host_named(from);
+        let host = if member == from.member { Rc::clone(&from) } else { self.host(member) };
+        Some(if member != from.member && !(host.is_reachable() && from.is_reachable()) {
+            Reading::Unreachable
+        } else if host.runs.get() {
+            Reading::Up
+        } else {
+            Reading::Down
+        })
+    }
+
+    fn end_stray(&self, _: &str) -> bool {
+        false
     }
 }
 
-/// Probes the members, and starts the own one whenever it has a disk and its gate opens.
-async fn supervise(world: &World, host: &Host, seen: mpsc::Sender<Seen>) {
-    let mut refused = String::new();
-    loop {
-        for member in MEMBERS {
-            let (reading, member) = (probe(world, host, member), member.parse().expect("a member"));
-            drop(seen.send(Seen { member, reading, at: log_time() }).await);
-        }
-        if host.machine.is_on.get() && !host.runs.get() && host.disk.borrow().is_some() {
-            match ask_gate(world, host, gate::Means::Ordinary) {
-                Ok(_) => world.start(host),
-                Err(why) if why.to_string() == refused => {}
-                Err(why) => {
-                    refused = why.to_string();
-                    let line = refused.lines().next().unwrap_or_default();
-                    let line = line.replace(&*host.folder.to_string_lossy(), "");
-                    world.stage.note(&host.name, format_args!("gate: {line}"));
-                }
-            }
-        }
-        tokio::time::sleep(INTERVAL).await;
+/// Starts the member on `host` if an attempt is due, it has a disk, and its gate opens.
+pub(super) fn supervise(sim: (&mut Sim<'static>, &Advance), world: &World, host: &Host) {
+    let is_stopped = host.view().is_some() && !host.runs.get() && host.disk.borrow().is_some();
+    if !is_stopped || world.stage.now() < host.next_start.get() {
+        return;
     }
-}
-
-fn probe(world: &World, from: &Host, member: &str) -> Reading {
-    let other = world.host(member);
-    let host = if member == from.member { from } else { &*other };
-    if member != from.member && !(host.is_reachable() && from.is_reachable()) {
-        Reading::Unreachable
-    } else if host.runs.get() {
-        Reading::Up
-    } else {
-        Reading::Down
-    }
-}
-
-/// Runs the gate of `host` once.
-pub(super) fn ask_gate(world: &World, host: &Host, means: gate::Means) -> Result<Start, Refusal> {
-    let mut config = configure(&world.stage.genesis, host.member);
-    std::fs::write(&config.charter, host.pin.borrow().to_bytes()).expect("a file");
-    (config.data_dir, config.gate) = (host.agent_folder(), host.place());
+    let config = host.config.borrow().clone().expect("its agent has started");
     let reached = world.hosts().into_iter().filter(|it| it.is_reachable() && host.is_reachable());
     // A member's newest host that is on has its address.
     let views = reached.filter_map(|it| Some((world.key_name(it.member), it.view()?)));
-    let now = log_time();
-    let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
-    let gate = gate.with_peers(Arc::new(Peers(views.collect())), Uptime::system());
-    gate.decide(means).map(|allowed| allowed.start)
+    let peers = Arc::new(Peers(views.collect()));
+    host.is_at_gate.set(true);
+    let decided = lend(sim, Span::ZERO, |clock| {
+        let gate = Gate::of(&config, clock).expect("a gate").with_peers(peers, Uptime::system());
+        gate.decide(Means::Alone { program: "true".as_ref() })
+    });
+    host.is_at_gate.set(false);
+    host.next_start.set(world.stage.now() + INTERVAL);
+    match decided {
+        Ok(allowed) => {
+            let alone = host.disk.borrow().clone().filter(|_| allowed.start != Start::Ordinary);
+            alone.iter().for_each(|disk| disk.is_primary.set(true));
+            world.start(host);
+        }
+        Err(why) => {
+            let line = why.to_string().lines().next().unwrap_or_default().to_owned();
+            let line = line.replace(&*host.folder.to_string_lossy(), "");
+            if host.refusal.replace(line.clone()) != line {
+                world.stage.note(&host.name, format_args!("gate: {line}"));
+            }
+        }
+    }
 }
 
 /// The agents that a gate reaches. They testify, and give no peer statements.

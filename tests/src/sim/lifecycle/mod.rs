@@ -15,6 +15,7 @@ mod story;
 mod system;
 mod world;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use turmoil::Sim;
 use self::operators::Operators;
 use self::world::{COORDINATORS, MEMBERS, World};
 use super::genesis::{self, Genesis, OPERATORS};
+use super::operating_system::{Advance, OperatingSystem};
 use super::options::RunOptions;
 use super::party::Party;
 use super::run::network_at;
@@ -50,6 +52,7 @@ pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
     fastrand::seed(seed);
     let stage = Rc::new(Stage::new(Genesis::with_charter(3, 0, None, shape)));
     let world = Rc::new(World::new(&stage, Seed::fixed(seed)));
+    stage.operating_system.get_or_init(|| OperatingSystem::install(Rc::<World>::downgrade(&world)));
     let mut sim = network_at(seed, STEP, EPOCH);
     for id in COORDINATORS {
         coordinators::plug_in(&mut sim, &world, id);
@@ -67,13 +70,17 @@ pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
         tokio::join!(returns::play(&visits), recover::back_up(&visits, &party));
         Ok(())
     });
-    let mut switches = Switches::default();
-    while stage.phase() < Phase::Over && stage.violations.borrow().is_empty() {
-        switches.apply(&mut sim, &world);
+    let (switches, shared) = (RefCell::new(Switches::default()), Rc::clone(&world));
+    let advance: Advance = Rc::new(move |sim| {
+        switches.borrow_mut().apply(sim, &shared);
         if let Err(error) = sim.step() {
-            stage.violated("no-panic", error);
+            shared.stage.violated("no-panic", error);
         }
-        stage.set_now(sim.elapsed());
+        shared.stage.set_now(sim.elapsed());
+    });
+    while stage.phase() < Phase::Over && stage.violations.borrow().is_empty() {
+        advance(&mut sim);
+        world.hosts().iter().for_each(|it| host::supervise((&mut sim, &advance), &world, it));
         if stage.now() > RUN_MAX {
             stage.violated("progress", "the story does not end");
         }

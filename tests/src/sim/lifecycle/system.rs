@@ -1,7 +1,6 @@
-//! The guarded system's adapter. It does what it is told, so only Quorate prevents a second writer.
+//! The adapter of a FAKE system. It does what it is told, so only Quorate prevents a second writer.
 
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -17,22 +16,24 @@ use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
     Permits, Precondition, PrepareRefused, Prepared,
 };
-use quorate_node::gate::stopper::{Halted, Stoppable};
-use quorate_node::gate::{Means, Start};
 use quorate_node::host::Place;
 use tokio::sync::{mpsc, oneshot};
 
 use super::Step;
-use super::host::ask_gate;
 use super::world::{Host, SurvivorOutcome, World};
-use crate::impostor::Impostor;
 
 const KINDS: [Kind; 5] =
     [Kind::DeclareDead, Kind::Readmit, Kind::Failover, Kind::IsolateMember, Kind::UnisolateMember];
 
-/// A call to the system: an action, or else a stop of the own member.
+/// The time for which the permission to start alone is offered.
+const OFFERED: Duration = Duration::from_secs(4);
+const POLL: Duration = Duration::from_millis(40);
+
+/// An action for the system.
 pub(super) struct Request {
-    action: Option<(Action, FencingToken)>,
+    action: Action,
+    token: FencingToken,
+    permits: Permits,
     reply: oneshot::Sender<Step>,
 }
 
@@ -40,18 +41,19 @@ pub(super) struct Request {
 #[derive(Debug)]
 pub(super) struct System {
     requests: mpsc::Sender<Request>,
+    permits: Permits,
     has_worked: AtomicBool,
 }
 
 impl System {
-    pub(super) fn new() -> (Self, mpsc::Receiver<Request>) {
-        let (requests, received) = mpsc::channel(1);
-        (Self { requests, has_worked: AtomicBool::new(false) }, received)
+    pub(super) const fn new(requests: mpsc::Sender<Request>, permits: Permits) -> Self {
+        Self { requests, permits, has_worked: AtomicBool::new(false) }
     }
 
-    async fn call(&self, action: Option<(Action, FencingToken)>) -> Step {
+    async fn call(&self, action: Action, token: FencingToken) -> Step {
         let (reply, replied) = oneshot::channel();
-        self.requests.send(Request { action, reply }).await.map_err(|why| why.to_string())?;
+        let request = Request { action, token, permits: self.permits.clone(), reply };
+        self.requests.send(request).await.map_err(|why| why.to_string())?;
         replied.await.map_err(|why| why.to_string())?
     }
 }
@@ -87,7 +89,7 @@ impl Adapter for System {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let done = self.call(Some((prepared.action.clone(), order.token))).await;
+        let done = self.call(prepared.action.clone(), order.token).await;
         self.has_worked.store(done.is_ok(), Ordering::Relaxed);
         match done {
             Ok(()) => Execution::new(Answer::Applied, "done"),
@@ -107,22 +109,13 @@ impl Adapter for System {
 }
 
 /// Executes the calls of the adapter on `host`.
-pub(super) async fn serve(
-    world: &World,
-    host: &Host,
-    permits: &Permits,
-    mut requests: mpsc::Receiver<Request>,
-) {
-    while let Some(Request { action, reply }) = requests.recv().await {
-        let Some((action, token)) = action else {
-            world.stop(host);
-            drop(reply.send(Ok(())));
-            continue;
-        };
+pub(super) async fn serve(world: &World, host: &Host, mut requests: mpsc::Receiver<Request>) {
+    while let Some(Request { action, token, permits, reply }) = requests.recv().await {
+        host.await_gate().await;
         world.stage.note(&host.name, format_args!("{token}: {} {}", action.kind, action.target));
         world.execute(token);
         let done = if action.kind == Kind::DeclareDead {
-            start_alone(world, host, permits, token)
+            start_alone(world, host, &permits, token).await
         } else if action.kind == Kind::Readmit {
             rejoin(world, host, &action, token)
         } else {
@@ -144,6 +137,7 @@ async fn fence(world: &World, host: &Host, action: &Action) -> Step {
         world.isolated.borrow_mut().remove(target.member);
         return Ok(());
     }
+    target.await_gate().await;
     world.isolated.borrow_mut().insert(target.member);
     if target.name == host.name {
         host.runs.set(false);
@@ -170,33 +164,24 @@ fn rejoin(world: &World, host: &Host, action: &Action, token: FencingToken) -> S
 }
 
 /// Restarts the survivor as the only member, if its gate accepts the certificate.
-fn start_alone(world: &World, host: &Host, permits: &Permits, token: FencingToken) -> Step {
-    let certificate = permits.certificate().ok_or("the executor has armed no permission")?;
+async fn start_alone(world: &World, host: &Host, permits: &Permits, token: FencingToken) -> Step {
     let disk = host.disk.borrow().clone().ok_or("it has no data")?;
     world.declare(&disk);
     host.runs.set(false);
     if world.fate.get() == SurvivorOutcome::FailsBeforeStart {
         return Err("it does not start".to_owned());
     }
-    // The gate blocks this thread, so another one answers in the gatekeeper's place.
-    let certificate = String::from_utf8_lossy(&certificate);
-    let gatekeeper = Impostor::at(&host.agent_folder(), &token.to_string(), &certificate);
-    let start = ask_gate(world, host, Means::Alone { program: "true".as_ref() });
-    let _asked = gatekeeper.leaves();
-    if start.map_err(|why| why.to_string())? != Start::Alone(token) {
-        return Err("its gate allows only a normal start".to_owned());
+    let permission = permits.offer(token, OFFERED).map_err(|why| why.to_string())?;
+    host.next_start.set(Duration::ZERO);
+    while host.next_start.get().is_zero() {
+        tokio::time::sleep(POLL).await;
     }
-    disk.is_primary.set(true);
-    world.start(host);
+    if !permission.withdraw() || !host.runs.get() {
+        return Err("its gate allows no start alone".to_owned());
+    }
     if world.fate.get() == SurvivorOutcome::FailsAfterStart {
         host.runs.set(false);
         return Err("it has crashed".to_owned());
     }
     Ok(())
-}
-
-impl Stoppable for System {
-    fn halt(&self, _: Duration) -> Pin<Box<dyn Future<Output = Halted> + Send + '_>> {
-        Box::pin(async { self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped) })
-    }
 }

@@ -13,6 +13,7 @@ use quorate_attest::id::{JournalInstance, KeyName};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::number::FencingToken;
 use quorate_attest::signed::Signed;
+use quorate_node::Config;
 use quorate_node::host::GateConfig;
 use quorate_node::journal::{Journal, Owner};
 use quorate_node::log::trust::View;
@@ -83,6 +84,13 @@ pub(super) struct Host {
     pub(super) old_disks: RefCell<Vec<Rc<Disk>>>,
     /// Whether its member runs.
     pub(super) runs: Cell<bool>,
+    /// Whether its gate is deciding, and the earliest time of the next attempt.
+    pub(super) is_at_gate: Cell<bool>,
+    pub(super) next_start: Cell<Duration>,
+    /// The last refusal of its gate.
+    pub(super) refusal: RefCell<String>,
+    /// The configuration of its last boot.
+    pub(super) config: RefCell<Option<Config>>,
     /// The verified log of its agent, while that runs.
     pub(super) view: RefCell<Option<watch::Receiver<View>>>,
 }
@@ -118,7 +126,15 @@ impl Host {
         self.disk.borrow().as_ref().is_some_and(|disk| disk.is_primary.get())
     }
 
+    /// Waits for a gate that is deciding. It runs outside the host, so nothing there can end it.
+    pub(super) async fn await_gate(&self) {
+        while self.is_at_gate.get() {
+            tokio::time::sleep(SWITCH).await;
+        }
+    }
+
     pub(super) async fn power_off(&self) {
+        self.await_gate().await;
         self.runs.set(false);
         self.view.take();
         self.machine.switch(false).await;
@@ -235,6 +251,10 @@ impl World {
         self.hosts().into_iter().rfind(|host| host.member == member).expect("a member")
     }
 
+    pub(super) fn host_named(&self, name: &str) -> Rc<Host> {
+        self.hosts().into_iter().find(|host| host.name == name).expect("a host")
+    }
+
     pub(super) fn new_key(&self) -> u8 {
         self.keys.replace(self.keys.get() + 1)
     }
@@ -275,6 +295,10 @@ impl World {
             disk: RefCell::default(),
             old_disks: RefCell::default(),
             runs: Cell::new(false),
+            is_at_gate: Cell::new(false),
+            next_start: Cell::default(),
+            refusal: RefCell::default(),
+            config: RefCell::default(),
             view: RefCell::default(),
         });
         std::fs::create_dir(host.agent_folder()).expect("a directory");
