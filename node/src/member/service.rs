@@ -130,7 +130,7 @@ impl Manager {
     }
 }
 
-/// What the gate's stopper needs of a service manager. The simulator has a fake one.
+/// What the gate's stopper needs of a service manager.
 pub trait Stoppable: Send + Sync {
     /// Ends the member's processes, and does nothing if there are none. Another program gets about `limit`
     /// for that. The result is [`Halted::Stopped`] only if the member was seen to run and to end.

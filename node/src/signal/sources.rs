@@ -13,6 +13,7 @@ use crate::action::Measure;
 use crate::adapters::{AdapterGroup, Adapters, measure_by_command};
 use crate::config::{Config, SignalsConfig};
 use crate::host::join::join_all;
+use crate::host::simulated;
 use crate::playbook::Selector;
 use crate::probe::{Probe, Reading};
 
@@ -163,6 +164,10 @@ impl Sources {
     }
 
     async fn of_host(&mut self, process: Option<&Measure>) -> BTreeMap<String, Measure> {
+        // The real host's load would enter signed records, which a seed must reproduce.
+        if simulated::machine().is_some() {
+            return BTreeMap::new();
+        }
         let pid = process.and_then(|it| it.value()?.split(' ').next()?.parse().ok());
         let (data, before) = (self.data.clone(), self.cpu);
         let read = blocking::run(move || host::measure(&data, pid, before));
