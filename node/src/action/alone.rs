@@ -16,12 +16,16 @@ use quorate_attest::start::StartKind;
 
 use super::{Action, Declared, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::OtherData;
+use crate::host::program::Program;
 use crate::probe::{Presence, Probe};
 
 pub(crate) const NO_STEPS: &str = "this agent's adapter has no recovery that can run on a copy";
 
 /// The method of a declaration whose survivor starts on a backup.
 pub(crate) const RESTORE: &str = "restore";
+
+/// The method of a declaration whose survivor is started by [`AloneSettings::procedure`].
+pub(crate) const OWN_PROCEDURE: &str = "exec";
 
 /// Returns whether the survivor of a declaration starts on a backup.
 pub(crate) fn restores(action: &Action) -> bool {
@@ -60,6 +64,15 @@ pub struct AloneSettings {
     pub creates_directory: bool,
     /// Set if the survivor can start on a backup: the bytes that it then allocates for its log.
     pub restored_log_bytes: Option<u64>,
+    /// The operator's program for method `exec`. It gets the stopped and copied member, and starts it itself.
+    pub(crate) procedure: Option<Program>,
+}
+
+impl AloneSettings {
+    /// Returns the operator's program, if `action` asks for it.
+    pub(crate) fn procedure_for(&self, action: &Action) -> Option<&Program> {
+        self.procedure.as_ref().filter(|_| action.param("method") == Some(OWN_PROCEDURE))
+    }
 }
 
 /// The names of the measurements that describe the data in a witness.

@@ -569,7 +569,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
 
     /// Returns whether its `declare-dead` starts the survivor with the gate's permission. An effect
     /// without that permission is then never reported as effective.
-    fn starts_alone(&self) -> bool {
+    fn starts_alone(&self, _action: &Action) -> bool {
         false
     }
 

@@ -155,7 +155,7 @@ impl Permits {
 
     /// Takes the permission of `token`. The caller must journal it before responding. It is gone even if the caller
     /// fails.
-    pub(crate) fn take(&self, token: FencingToken) -> Option<Arc<Carried>> {
+    pub fn take(&self, token: FencingToken) -> Option<Arc<Carried>> {
         let mut taken = None;
         self.0.send_if_modified(|state| {
             let State::Offered(carried, until) = state else { return false };

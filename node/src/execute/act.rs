@@ -357,7 +357,7 @@ impl Executor {
             Err(refused) => return MeasuredEffect::unmeasured(refused),
         };
         let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
-        let alone = declares && adapter.starts_alone();
+        let alone = declares && adapter.starts_alone(&measured.action);
         let is_unstarted = alone
             && has_failed
             && (!self.was_permitted(order).await || mutant::is("used-permission-ignored"));

@@ -50,7 +50,10 @@ pub fn alone_launch(
     let launch = launch.clone().with_arguments(others.cloned());
     match system {
         Some(system) => Some((system.turn_on)(launch)),
-        None => (!arguments.is_empty()).then_some(Ok(launch)),
+        None => {
+            let needs_none = systems::declarations(&config.adapter).any(|it| it.keeps_command);
+            (needs_none || !arguments.is_empty()).then_some(Ok(launch))
+        }
     }
 }
 

@@ -152,13 +152,6 @@ impl Copies {
         self.forensic_dir.join(name_of(proposal)).is_dir()
     }
 
-    /// Whether there is room for a copy.
-    pub(crate) fn room(&self) -> Result<(), ForensicError> {
-        let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
-        std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
-        forensic::check_space(&self.data_dir, &self.omitted, &self.forensic_dir)
-    }
-
     /// Returns the bytes that a copy needs and the bytes that are free for it. Fails if the data cannot
     /// be read or the copy cannot be written.
     pub(crate) fn space(&self) -> Result<(u64, u64), ForensicError> {

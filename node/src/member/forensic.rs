@@ -313,11 +313,7 @@ pub(crate) fn is_back(
 }
 
 /// Whether there is room for a copy of `directory` in `into`, which exists.
-pub(crate) fn check_space(
-    directory: &Path,
-    omitted: &[Pattern],
-    into: &Path,
-) -> Result<(), ForensicError> {
+fn check_space(directory: &Path, omitted: &[Pattern], into: &Path) -> Result<(), ForensicError> {
     let (needed, free) = space(directory, omitted, into)?;
     if free < needed {
         let need = needed - SPARE_BYTES;

@@ -175,6 +175,8 @@ pub struct Declaration {
     pub rejoins: bool,
     /// Whether the survivor must run when it is declared, because its disk cannot be read.
     pub needs_running_survivor: bool,
+    /// Whether the start alone has the usual command, because a step after it ends the old cluster.
+    pub(crate) keeps_command: bool,
     /// The parameter for the least distance by which the survivor's position is raised.
     pub bump: Option<Bump>,
 }

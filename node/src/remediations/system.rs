@@ -160,8 +160,8 @@ impl Adapter for SystemAdapter {
         self.of(kind).is_ok_and(|procedure| procedure.goes_on(kind))
     }
 
-    fn starts_alone(&self) -> bool {
-        self.all().any(Adapter::starts_alone)
+    fn starts_alone(&self, action: &Action) -> bool {
+        self.of(action.kind).is_ok_and(|procedure| procedure.starts_alone(action))
     }
 
     fn copies(&self, kind: Kind) -> bool {

@@ -107,7 +107,7 @@ impl Adapter for SurvivorAdapter {
         MeasuredEffect { effect, after: Witness::default(), difference: String::new() }
     }
 
-    fn starts_alone(&self) -> bool {
+    fn starts_alone(&self, _action: &Action) -> bool {
         true
     }
 

@@ -275,7 +275,7 @@ impl Adapter for ClaimsSuccess {
         MeasuredEffect { effect, after: Witness::default(), difference: "fine".into() }
     }
 
-    fn starts_alone(&self) -> bool {
+    fn starts_alone(&self, _action: &Action) -> bool {
         self.failure.is_some()
     }
 

@@ -8,6 +8,7 @@ use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
 
 use super::old_data::OldData;
+use super::reseat::is_reseat;
 use super::restore::Restores;
 use super::survivor::Survivor;
 use crate::action::alone::{AloneSettings, Attempt, Depth, Occasion, StartAlone, restores};
@@ -140,7 +141,11 @@ impl Adapter for Declaration {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        self.survivor(&prepared.action).verify(prepared, deadline).await
+        let survivor = self.survivor(&prepared.action);
+        if is_reseat(&prepared.action) {
+            return survivor.verify_reseat(prepared, deadline).await;
+        }
+        survivor.verify(prepared, deadline).await
     }
 
     async fn clean_up(&self, prepared: &Prepared) {
@@ -148,8 +153,8 @@ impl Adapter for Declaration {
         DiskLock::during(self.disk.as_ref(), survivor.clean_up(prepared)).await;
     }
 
-    fn starts_alone(&self) -> bool {
-        true
+    fn starts_alone(&self, action: &Action) -> bool {
+        !is_reseat(action) && self.settings.procedure_for(action).is_none()
     }
 
     fn copies(&self, kind: Kind) -> bool {
@@ -170,6 +175,9 @@ impl Adapter for Declaration {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         let survivor = self.survivor(&prepared.action);
+        if is_reseat(&prepared.action) {
+            return survivor.roll_back_reseat(&prepared.action).await;
+        }
         DiskLock::during(self.disk.as_ref(), survivor.roll_back(prepared, order)).await
     }
 
@@ -179,6 +187,10 @@ impl Adapter for Declaration {
         proposal: &ProposalId,
         _deadline: Duration,
     ) -> MeasuredEffect {
-        self.survivor(&prepared.action).verify_roll_back(prepared, proposal).await
+        let survivor = self.survivor(&prepared.action);
+        if is_reseat(&prepared.action) {
+            return survivor.verify_reseat_back(&prepared.action).await;
+        }
+        survivor.verify_roll_back(prepared, proposal).await
     }
 }

@@ -21,6 +21,7 @@ mod checks;
 pub(crate) mod lineage;
 mod old_data;
 pub(crate) mod rehearsal;
+mod reseat;
 mod restore;
 mod steps;
 mod survivor;

@@ -4,18 +4,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use quorate_attest::agent_statement::Answer;
 use tokio::time::Instant;
 
 use super::old_data::OldData;
 use super::survivor::{Survivor, is_up};
 use crate::action::alone::Attempt;
-use crate::action::{Declared, Execution, Interruption, Order, Prepared};
+use crate::action::{Adapter as _, Declared, Execution, Interruption, Order, Prepared};
 use crate::host::patience;
 use crate::host::program::Program;
 use crate::member::copies::Copies;
 use crate::member::service::Service;
 use crate::member::service::readiness::{POLL, until_up};
 use crate::member::wait::Wait;
+use crate::remediations::external::exec::{Caller, ExecAdapter};
 
 const TOO_SLOW: &str = "the backup was not ready within the decision's window; propose it again \
                         with --param work-ms=MILLISECONDS";
@@ -27,6 +29,7 @@ struct Run<'a> {
     survivor: &'a Survivor<'a>,
     service: &'a Service,
     order: &'a Order,
+    prepared: &'a Prepared,
     declared: Declared,
     attempt: Attempt,
     /// All that the forensic copy covers; `None` if a backup replaces the data.
@@ -71,7 +74,7 @@ impl Survivor<'_> {
 
     async fn check_and_stage<'a>(
         &'a self,
-        prepared: &Prepared,
+        prepared: &'a Prepared,
         order: &'a Order,
     ) -> Result<Run<'a>, String> {
         let begun = Instant::now();
@@ -92,7 +95,18 @@ impl Survivor<'_> {
             Some(self.all_copies().await?)
         };
         let (survivor, is_changed, is_up) = (self, false, false);
-        Ok(Run { survivor, service, order, declared, attempt, copies, begun, is_changed, is_up })
+        Ok(Run {
+            survivor,
+            service,
+            order,
+            prepared,
+            declared,
+            attempt,
+            copies,
+            begun,
+            is_changed,
+            is_up,
+        })
     }
 }
 
@@ -112,6 +126,9 @@ impl Run<'_> {
             Ok(kept) => kept,
             Err(why) => return self.start_normally(&why).await,
         };
+        if let Some(program) = survivor.settings.procedure_for(&self.attempt.action) {
+            return self.by_procedure(program, &kept).await;
+        }
         // A restore has spent a part of its time already.
         let time = if survivor.old.is_replaced() { order.deadline / 2 } else { order.deadline };
         let permission = match survivor.permits.offer(order.token, time) {
@@ -171,6 +188,20 @@ impl Run<'_> {
         self.service.start().await?;
         let is_up = || is_up(*system, settings.probe.as_ref(), &self.attempt);
         until_up(Some(self.service), is_up, wait, limit).await
+    }
+
+    /// Leaves the start to the operator's program. The gate lets that start pass as an ordinary one.
+    async fn by_procedure(&self, program: &Program, kept: &str) -> Execution {
+        self.forgo();
+        let done = match ExecAdapter::by(Caller::Program(program.clone()), &[], &[]) {
+            Ok(procedure) => procedure.execute(self.prepared, self.order).await,
+            Err(refused) => Execution::failed(refused),
+        };
+        // The member is stopped by now, so nothing is a refusal any more.
+        let refuses =
+            matches!(done.answer, Answer::RefusedPrecondition | Answer::RefusedStaleFence);
+        let detail = format!("the procedure says {}: {}; {kept}", done.answer, done.detail);
+        Execution::new(if refuses { Answer::Failed } else { done.answer }, detail)
     }
 
     /// Lets the running member go on alone. The gate judges that like a start, and uses the permission up.

@@ -96,7 +96,9 @@ impl Survivor<'_> {
             };
             let ((effect, difference), after) = if self.old.lacks_backup(&prepared.witness) {
                 ((Effect::Ineffective, "the backup is not in place".to_owned()), Witness::default())
-            } else if self.permits.is_forgone() {
+            } else if self.permits.is_forgone()
+                && self.settings.procedure_for(&attempt.action).is_none()
+            {
                 // It may serve with its old cluster, which is neither a success nor a second cluster.
                 let seen = self.system.observe(&attempt, Depth::Status, deadline).await;
                 let lost = seen.flaw.filter(|flaw| matches!(flaw, Flaw::Lost(_)));

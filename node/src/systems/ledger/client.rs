@@ -5,27 +5,32 @@ use std::time::Duration;
 use quorate_proto::foreign::ledger::admin_service_client::AdminServiceClient;
 use quorate_proto::foreign::ledger::health_service_client::HealthServiceClient;
 use quorate_proto::foreign::ledger::organization_service_client::OrganizationServiceClient;
+use quorate_proto::foreign::ledger::raft_service_client::RaftServiceClient;
 use quorate_proto::foreign::ledger::read_service_client::ReadServiceClient;
 use quorate_proto::foreign::ledger::vault_service_client::VaultServiceClient;
 use quorate_proto::foreign::ledger::write_service_client::WriteServiceClient;
 use quorate_proto::foreign::ledger::{
-    CheckIntegrityRequest, CheckIntegrityResponse, GetBlockRequest, GetClusterInfoRequest,
-    GetClusterInfoResponse, GetNodeInfoRequest, GetNodeInfoResponse, GetTipRequest, GetTipResponse,
-    HealthCheckRequest, HealthCheckResponse, JoinClusterRequest, JoinClusterResponse,
-    LeaveClusterRequest, LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse,
-    ListOrganizationsRequest, ListOrganizationsResponse, ListRelationshipsRequest,
-    ListRelationshipsResponse, ListVaultsRequest, ListVaultsResponse, OrganizationSlug,
-    ReadRequest, ReadResponse, RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug,
-    WriteRequest, WriteResponse,
+    CheckIntegrityRequest, CheckIntegrityResponse, GetBlindingKeyRehashStatusRequest,
+    GetBlockRequest, GetClusterInfoRequest, GetClusterInfoResponse, GetNodeInfoRequest,
+    GetNodeInfoResponse, GetTipRequest, GetTipResponse, GetVaultRequest, HealthCheckRequest,
+    HealthCheckResponse, JoinClusterRequest, JoinClusterResponse, LeaveClusterRequest,
+    LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse, ListOrganizationsRequest,
+    ListOrganizationsResponse, ListRelationshipsRequest, ListRelationshipsResponse,
+    ListVaultsRequest, ListVaultsResponse, OrganizationSlug, RaftAppendEntriesRequest,
+    RaftAppendEntriesResponse, RaftVote, RaftVoteRequest, RaftVoteResponse, ReadRequest,
+    ReadResponse, RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug, WriteRequest,
+    WriteResponse,
 };
-use tonic::{Response, Status};
+use tonic::{Code, Response, Status};
 
-use super::cluster::{Vault, Version};
+use super::cluster::Vault;
 use crate::observe::peers::Peers;
-use crate::transport::{AuthorizedChannel, Server};
+use crate::transport::{AuthorizedChannel, Failure, Server};
 
 /// The largest page of a listing.
 const PAGE_BYTES_MAX: usize = 64 << 20;
+/// A number that stands for no region.
+const NO_REGION: i32 = i32::MAX;
 
 #[derive(Debug, Clone)]
 pub(super) struct Client {
@@ -66,51 +71,82 @@ impl Client {
         self.call(deadline, ask).await
     }
 
-    /// One page of vaults; the two versions keep them behind different services.
+    /// Succeeds if the node has a call that came with version A2.
+    pub(super) async fn rehash_status(&self, deadline: Duration) -> Result<(), Failure> {
+        let ask = |channel| async move {
+            let request = GetBlindingKeyRehashStatusRequest {};
+            AdminServiceClient::new(channel).get_blinding_key_rehash_status(request).await
+        };
+        self.server().grpc_authorized(deadline, ask).await.map(drop)
+    }
+
+    /// Asks for a vote that no node with a log grants. The refusal has its term and its last entry.
+    pub(super) async fn losing_vote(
+        &self,
+        deadline: Duration,
+    ) -> Result<RaftVoteResponse, Failure> {
+        let request = RaftVoteRequest { vote: Some(RaftVote::default()), region: Some(NO_REGION) };
+        let ask = |channel| async move { RaftServiceClient::new(channel).vote(request).await };
+        self.server().grpc_authorized(deadline, ask).await
+    }
+
+    pub(super) async fn append(
+        &self,
+        request: RaftAppendEntriesRequest,
+        deadline: Duration,
+    ) -> Result<RaftAppendEntriesResponse, String> {
+        let ask =
+            |channel| async move { RaftServiceClient::new(channel).append_entries(request).await };
+        self.call(deadline, ask).await
+    }
+
+    /// One page of vaults.
     pub(super) async fn vaults(
         &self,
-        version: Version,
         caller: u64,
         page_token: Option<Vec<u8>>,
         deadline: Duration,
     ) -> Result<ListVaultsResponse, String> {
-        let ask = |channel| async move {
-            match version {
-                Version::A => {
-                    let request = ListVaultsRequest::default();
-                    AdminServiceClient::new(channel).list_vaults(request).await
-                }
-                Version::B => {
-                    let caller = Some(UserSlug { slug: caller });
-                    let request = ListVaultsRequest { page_token, page_size: 100, caller };
-                    VaultServiceClient::new(channel).list_vaults(request).await
-                }
+        let ask = |channel: AuthorizedChannel| async move {
+            let mut admin = AdminServiceClient::new(channel.clone());
+            let answer = admin.list_vaults(ListVaultsRequest::default()).await;
+            if !is_missing(&answer) {
+                return answer;
             }
+            let caller = Some(UserSlug { slug: caller });
+            let request = ListVaultsRequest { page_token, page_size: 100, caller };
+            VaultServiceClient::new(channel).list_vaults(request).await
         };
         self.call(deadline, ask).await
     }
 
-    /// One page of organisations; the two versions keep them behind different services.
+    /// One page of organisations.
     pub(super) async fn organizations(
         &self,
-        version: Version,
         caller: u64,
         page_token: Option<Vec<u8>>,
         deadline: Duration,
     ) -> Result<ListOrganizationsResponse, String> {
-        let ask = |channel| async move {
-            let request = |caller| ListOrganizationsRequest { page_token, page_size: 100, caller };
-            match version {
-                Version::A => {
-                    AdminServiceClient::new(channel).list_organizations(request(None)).await
-                }
-                Version::B => {
-                    let request = request(Some(UserSlug { slug: caller }));
-                    OrganizationServiceClient::new(channel).list_organizations(request).await
-                }
+        let mut request = ListOrganizationsRequest { page_token, page_size: 100, caller: None };
+        let ask = |channel: AuthorizedChannel| async move {
+            let mut admin = AdminServiceClient::new(channel.clone());
+            let answer = admin.list_organizations(request.clone()).await;
+            if !is_missing(&answer) {
+                return answer;
             }
+            request.caller = Some(UserSlug { slug: caller });
+            OrganizationServiceClient::new(channel).list_organizations(request).await
         };
         self.call(deadline, ask).await
+    }
+
+    /// Reads the height that this node has applied. Unlike `GetTip`, the call is never passed to the leader.
+    pub(super) async fn own_height(&self, vault: Vault, deadline: Duration) -> Result<u64, String> {
+        let request =
+            GetVaultRequest { organization: organization(vault), vault: vault_slug(vault) };
+        let ask =
+            |channel| async move { AdminServiceClient::new(channel).get_vault(request).await };
+        Ok(self.call(deadline, ask).await?.height)
     }
 
     /// Whether anything accepts a connection there. A process that is stopped, and may go on, does.
@@ -266,6 +302,11 @@ impl Client {
             |channel| async move { AdminServiceClient::new(channel).recover_vault(request).await };
         self.call(deadline, ask).await
     }
+}
+
+/// Checks whether a node lacks a call. The listings left `AdminService` at commit 1d6ccd5.
+fn is_missing<T>(answer: &Result<T, Status>) -> bool {
+    answer.as_ref().is_err_and(|status| status.code() == Code::Unimplemented)
 }
 
 fn organization(vault: Vault) -> Option<OrganizationSlug> {

@@ -9,30 +9,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use quorate_proto::foreign::ledger::ClusterMemberRole;
 
-use super::Precondition;
 use super::client::Client;
-use crate::action::{Measure, Witness};
+use super::version::Version;
+use crate::action::{Measure, Precondition, Witness};
 use crate::host::join::join_all;
 use crate::host::patience;
 use crate::member::text::list;
-
-/// Which of the two APIs a node speaks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Version {
-    /// One Raft group; vaults by `AdminService`.
-    A,
-    /// A group for each region, organisation and vault; vaults by `VaultService`.
-    B,
-}
-
-impl Version {
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::A => "A",
-            Self::B => "B",
-        }
-    }
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{organization}/{slug}")]
@@ -70,6 +52,8 @@ pub(super) struct NodeStatus {
     /// 0 if it knows none.
     pub(super) leader: u64,
     pub(super) tips: BTreeMap<Vault, Tip>,
+    /// The index of its last Raft entry, at version A2.
+    pub(super) log: Option<u64>,
     /// The first vault whose blocks are gone, at version A.
     emptied: Option<Vault>,
     /// The vaults that it says have diverged.
@@ -93,9 +77,19 @@ impl NodeStatus {
         ids.max_by_key(|id| self.members.get(id))
     }
 
-    /// Checks whether `LeaveCluster` has yet to remove `id`. Version A never removes a learner.
+    /// Checks whether `LeaveCluster` has yet to remove `id`. Only version B removes a learner.
     pub(super) fn retains(&self, id: u64) -> bool {
         self.members.get(&id).is_some_and(|votes| *votes || self.version == Version::B)
+    }
+
+    /// Lists the ids of its voters.
+    pub(super) fn voters(&self) -> BTreeSet<u64> {
+        self.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect()
+    }
+
+    /// Returns the height of a vault, which is 0 if it lacks it.
+    pub(super) fn height(&self, vault: Vault) -> u64 {
+        self.tips.get(&vault).map_or(0, |tip| tip.height)
     }
 
     /// Sums the heights of all vaults.
@@ -148,20 +142,30 @@ impl Node {
         Ok(says)
     }
 
-    /// Reads a vault's tip. At version B only the vault's leader answers `GetTip`; the others give
-    /// their height with any listing, and no root.
+    /// Reads a vault's tip, which may lack its root.
+    ///
+    /// A node of version A2 that has not applied its whole log passes `GetTip` to the leader, and fails
+    /// without one. In later versions only the vault's leader answers it, and any listing gives the height.
     pub(super) async fn tip(
         &self,
         vault: Vault,
         (version, caller): (Version, u64),
         deadline: Duration,
     ) -> Result<Tip, String> {
-        let tip = match self.client.tip(vault, deadline).await {
-            Err(_) if version == Version::B => {
-                let height = self.client.height(vault, caller, deadline).await?;
-                return Ok(Tip { height, root: String::new() });
+        let rootless = |height| Ok(Tip { height, root: String::new() });
+        let tip = match (self.client.tip(vault, deadline).await, version) {
+            (tip, Version::A) => tip?,
+            (tip, Version::A2) => {
+                let height = self.client.own_height(vault, deadline).await?;
+                let Some(tip) = tip.ok().filter(|tip| tip.height == height) else {
+                    return rootless(height);
+                };
+                tip
             }
-            tip => tip?,
+            (Ok(tip), Version::A3 | Version::B) => tip,
+            (Err(_), Version::A3 | Version::B) => {
+                return rootless(self.client.height(vault, caller, deadline).await?);
+            }
         };
         let root = tip.state_root.unwrap_or_default().value;
         Ok(Tip {
@@ -173,21 +177,24 @@ impl Node {
     /// Asks for everything except the health of vaults.
     pub(super) async fn tips(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let node = self.client.node(deadline).await?;
-        let version = if node.state.is_empty() { Version::A } else { Version::B };
         let cluster = self.client.cluster(deadline).await?;
+        let (version, log) =
+            self.client.version(&node, !cluster.members.is_empty(), deadline).await?;
         let voter = i32::from(ClusterMemberRole::Voter);
         let members = cluster.members.iter().map(|one| (one.node_id, one.role == voter)).collect();
         let addresses = cluster.members.into_iter().map(|one| (one.node_id, one.address)).collect();
         let mut tips = BTreeMap::new();
-        for vault in self.vaults(version, caller, deadline).await? {
+        for vault in self.vaults(caller, deadline).await? {
             tips.insert(vault, self.tip(vault, (version, caller), deadline).await?);
         }
         let emptied = match version {
             Version::A => self.find_emptied(&tips, deadline).await,
-            Version::B => None,
+            // A sound node of these may lack roots and first blocks.
+            Version::A2 | Version::A3 | Version::B => None,
         };
         let (id, leader, diverged) = (node.node_id, cluster.leader_id, BTreeSet::new());
-        Ok(NodeStatus { id, version, members, addresses, leader, tips, emptied, diverged })
+        let log = log.map(|last| last.index);
+        Ok(NodeStatus { id, version, members, addresses, leader, tips, log, emptied, diverged })
     }
 
     /// Finds a vault that a start of version A has emptied. It has no root until the next write, and
@@ -205,15 +212,10 @@ impl Node {
     }
 
     /// Pages to the end: a count of one page is no count.
-    async fn vaults(
-        &self,
-        version: Version,
-        caller: u64,
-        deadline: Duration,
-    ) -> Result<Vec<Vault>, String> {
+    async fn vaults(&self, caller: u64, deadline: Duration) -> Result<Vec<Vault>, String> {
         let (mut found, mut token) = (Vec::new(), None);
         loop {
-            let page = self.client.vaults(version, caller, token, deadline).await?;
+            let page = self.client.vaults(caller, token, deadline).await?;
             for vault in page.vaults {
                 let organization = vault.organization.unwrap_or_default().slug;
                 found.push(Vault { organization, slug: vault.vault.unwrap_or_default().slug });
@@ -316,9 +318,12 @@ impl<'a> Cluster<'a> {
             witness = witness
                 .with(&name("members"), Measure::Value(members))
                 .with(&name("leader"), Measure::Value(says.leader.to_string()))
-                .with(&name("version"), Measure::Value(says.version.name().to_owned()))
+                .with(&name("version"), Measure::Value(says.version.to_string()))
                 .with(&name("position"), Measure::Value(says.position().to_string()))
                 .with(&name("vaults"), Measure::Value(says.tips.len().to_string()));
+            if let Some(index) = says.log {
+                witness = witness.with(&name("log"), Measure::Value(index.to_string()));
+            }
             for (vault, tip) in &says.tips {
                 let tip = Measure::Value(format!("{} {}", tip.height, tip.root));
                 witness = witness.with(&format!("tip:{vault}:{}", node.member), tip);
@@ -328,21 +333,20 @@ impl<'a> Cluster<'a> {
     }
 }
 
+/// Lists the tips in a witness: the vault, the member and the height.
+pub(super) fn tips_in(witness: &Witness) -> impl Iterator<Item = (Vault, &str, u64)> {
+    witness.iter().filter_map(|(name, tip)| {
+        let (vault, member) = name.strip_prefix("tip:")?.split_once(':')?;
+        Some((parse(vault)?, member, tip.value()?.split(' ').next()?.parse().ok()?))
+    })
+}
+
 /// The greatest height of each vault in a witness, without what the node `without` said.
 pub(super) fn heights(witness: &Witness, without: Option<&str>) -> BTreeMap<Vault, u64> {
     let mut heights: BTreeMap<Vault, u64> = BTreeMap::new();
-    for (name, measure) in witness.iter() {
-        let mut parts = name.split(':');
-        let (Some("tip"), Some(vault), Some(member)) = (parts.next(), parts.next(), parts.next())
-        else {
-            continue;
-        };
-        let height = measure.value().and_then(|tip| tip.split(' ').next()?.parse().ok());
-        let (Some(vault), Some(height)) = (parse(vault), height) else { continue };
-        if Some(member) != without {
-            let highest = heights.entry(vault).or_insert(height);
-            *highest = height.max(*highest);
-        }
+    for (vault, _, height) in tips_in(witness).filter(|(_, member, _)| Some(*member) != without) {
+        let highest = heights.entry(vault).or_insert(height);
+        *highest = height.max(*highest);
     }
     heights
 }

@@ -4,28 +4,46 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
-use super::LedgerAdapter;
+use super::Ledger;
+use super::change::Changes;
 use super::client::Client;
 use super::cluster::{Node, Vault};
-use super::declare::{Declare, Sample};
+use super::declare::{Declare, Recoverable, Sample};
 use super::recover::Copier;
 use crate::action::Adapter;
+use crate::action::operation::OwnActions;
+use crate::action::system::System;
 use crate::host::program::Program;
 use crate::member::copies::Copies;
 use crate::member::footprint::{Footprint, Writing};
 use crate::member::service::Service;
 use crate::member::site::Site;
-use crate::member::stop_check::Remains;
+use crate::observe::lineage::Lineage;
 use crate::observe::own_ids::OwnIds;
 use crate::observe::peers::Peers;
-use crate::remediations::external::exec::{Caller, ExecAdapter};
+use crate::remediations::declare::{Declaration, Restores};
 use crate::remediations::table::{AdapterConfigError, Table};
 use crate::transport::Server;
 
 /// A graceful stop took 15 to 21 s where it was measured.
 const STOP_GRACE_MS_MIN: u64 = 30_000;
+
+const GAPS: &[&str] = &[
+    "GetVault.status, GetTip.block_hash, CheckIntegrity's chain_break and the quorum metric are not \
+     used as evidence",
+    "where state roots differ, the first 20000 entities and relationships of a vault are compared",
+    "a test write is made only with a scratch vault",
+    "LeaveCluster and JoinCluster cannot be fenced: between the check and the call another \
+     administrator may act",
+    "declare-dead needs [adapter.inferadb-ledger.declare], and method exec its procedure",
+    "method sole-voter works at version A2 only",
+    "a survivor that does not answer yields no witness, so the declaration is refused",
+    "a survivor is judged by its heights, the first entities of each vault and declare.samples; \
+     CheckIntegrity replays nothing without declare.full_check",
+];
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -122,21 +140,14 @@ fn declare(
     let vault = |organization, slug| Vault { organization, slug };
     let sample =
         |one: SampleConfig| Sample { vault: vault(one.organization, one.vault), key: one.key };
-    let procedure = config.procedure.map(|command| {
-        let program = Program::new(command);
-        table.note_program("declare.procedure", &program);
-        ExecAdapter::by(Caller::Program(program), &[], &[])
-            .map_err(|refused| table.refuse("declare.procedure", &refused.word, "no such kind"))
-    });
+    let procedure = config.procedure.map(Program::new);
     Ok(Declare {
         copies: Copies::new(data_dir, forensic_dir),
         scratch: vault(config.scratch.organization, config.scratch.vault),
         samples: config.samples.into_iter().map(sample).collect(),
         full_check: config.full_check,
-        procedure: procedure.transpose()?,
+        procedure: procedure.inspect(|it| table.note_program("declare.procedure", it)),
         supervisor,
-        remains: Remains::of(site, table.siblings()),
-        permits: site.permit_offers(),
         place: site.gate.clone(),
     })
 }
@@ -164,7 +175,7 @@ pub(crate) fn build(
     let program = config.forensic_copy.map(Program::new);
     let program = program.inspect(|it| table.note_program("forensic_copy", it));
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
-    Ok(Arc::new(LedgerAdapter {
+    let ledger = Ledger {
         directory: directory.or_else(|| site.gate.directory.clone()),
         ids: OwnIds::new(site.data_dir, table.guarded().agent),
         footprint: Footprint::new(site.data_dir, Writing::Flushes),
@@ -176,5 +187,41 @@ pub(crate) fn build(
         declare: declare.map(Arc::new),
         forensic: program.map(Copier::Program).or(own.map(Copier::Agent)),
         verify: Duration::from_millis(config.verify_ms),
-    }))
+    };
+    Ok(system(site, ledger).adapter())
+}
+
+fn system(site: &Site<'_>, ledger: Ledger) -> System {
+    let mut kinds = vec![Kind::AddMember, Kind::RemoveMember];
+    kinds.extend(ledger.forensic.as_ref().map(|_| Kind::RecoverVault));
+    let changes = OwnActions {
+        no_rollback: "this action has no rollback; propose add-member, or restore the forensic copy",
+        // A node does these when it is asked, and recovers a vault for as long as that takes.
+        goes_on: true,
+        ..OwnActions::new(Arc::new(Changes(ledger.clone())), &kinds)
+    };
+    let declaration = ledger.declare.clone().map(|declare| Declaration {
+        settings: declare.settings(),
+        member: ledger.member.clone(),
+        service: ledger.service.clone(),
+        copies: declare.copies.clone(),
+        disk: None,
+        permits: site.permit_offers(),
+        lineage: Lineage::default(),
+        restores: Restores::default(),
+        program: None,
+        system: Arc::new(Recoverable { ledger: ledger.clone(), declare }),
+    });
+    let procedures = [changes.adapter()].into_iter().chain(declaration.map(Declaration::adapter));
+    let ledger = Arc::new(ledger);
+    System {
+        name: "inferadb ledger",
+        gaps: GAPS,
+        reader: Some(ledger.clone()),
+        cluster: Some(ledger.clone()),
+        joins: ledger.joiner(),
+        restarts: Some(ledger),
+        procedures: procedures.collect(),
+        ..System::default()
+    }
 }

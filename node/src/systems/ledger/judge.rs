@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::Digest;
 
-use super::cluster::{Cluster, Version, heights};
+use super::Ledger;
+use super::change::Change;
+use super::cluster::{Cluster, heights};
 use super::replica::{Comparison, Mismatch};
-use super::{Change, LedgerAdapter, Precondition};
-use crate::action::Witness;
+use super::version::Version;
+use crate::action::{Precondition, Witness};
 
 /// Live voters after the change are a majority of the voters after it.
 pub(super) fn floor(
@@ -26,7 +27,7 @@ pub(super) fn floor(
     Precondition::check("quorum-floor", live * 2 > voters.len(), fact)
 }
 
-/// A running voter of version A never learns of its removal. It calls an election, can win it with
+/// Before version B, a running voter never learns of its removal. It calls an election, can win it with
 /// its shorter log, and then crashes the others. It may run only if the removal needs its vote.
 pub(super) fn stopped_first(
     members: &BTreeMap<u64, bool>,
@@ -36,12 +37,12 @@ pub(super) fn stopped_first(
     let live = || now.live().filter(|(_, says)| members.get(&says.id) == Some(&true));
     let others = live().filter(|(_, says)| says.id != id).count();
     let is_needed = others * 2 <= members.values().filter(|votes| **votes).count();
-    let running = live().find(|(_, says)| says.id == id && says.version == Version::A);
+    let running = live().find(|(_, says)| says.id == id && says.version != Version::B);
     let checked = match running.filter(|_| !is_needed) {
         None => Ok("it cannot disturb the others".to_owned()),
-        Some((node, _)) => Err(format!(
-            "a removed node of version A can crash the others; first run `quorate agent hold` on {}",
-            node.member
+        Some((node, says)) => Err(format!(
+            "a removed node of version {} can crash the others; first run `quorate agent hold` on {}",
+            says.version, node.member
         )),
     };
     Precondition::of("target-stopped", checked)
@@ -55,8 +56,9 @@ pub(super) fn done(wanted: &Change, now: &Cluster<'_>) -> bool {
     }
     match wanted {
         Change::Remove { id, .. } => {
-            let mut others = live.filter(|(_, says)| says.id != *id).peekable();
-            others.peek().is_some() && others.all(|(_, says)| !says.members.contains_key(id))
+            // A node that waits to join lists nobody, which shows no removal.
+            now.members().any(|(_, says)| says.id != *id)
+                && live.all(|(_, says)| says.id == *id || !says.members.contains_key(id))
         }
         Change::Add { id, .. } => now.leader().is_some_and(|(_, leader)| {
             let mut members = live.filter(|(_, says)| leader.members.contains_key(&says.id));
@@ -114,13 +116,13 @@ pub(super) async fn diverged(
     None
 }
 
-impl LedgerAdapter {
+impl Ledger {
     /// Checks that a new member votes, holds the leader's data and, where a scratch vault is
     /// configured, receives a new write. Only that write shows that it still applies blocks.
     pub(super) async fn serves(
         &self,
         member: &str,
-        of: (Digest, &Witness),
+        key: Digest,
         now: &Cluster<'_>,
         comparison: &mut Comparison,
     ) -> Result<(), String> {
@@ -133,9 +135,6 @@ impl LedgerAdapter {
         let source = source.filter(|_| leader.0.member == member).unwrap_or(leader);
         comparison.all(source, new).await.map_err(Mismatch::into_text)?;
         let Some(declare) = &self.declare else { return Ok(()) };
-        match self.takes_a_write(declare, of, now, &[&leader.0.member, member]).await {
-            (Effect::Effective, _) => Ok(()),
-            (_, why) => Err(why),
-        }
+        self.takes_a_write(declare.scratch, key, now, &[&leader.0.member, member]).await
     }
 }

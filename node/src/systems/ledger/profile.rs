@@ -1,5 +1,6 @@
 //! The InferaDB Ledger's profile.
 
+use super::declare::act::SOLE_VOTER;
 use super::init;
 use crate::host::mark::MarkName;
 use crate::profile::{Declaration, Profile};
@@ -28,8 +29,9 @@ pub(crate) fn profile() -> Profile {
             "A second `add-member` waits 5 minutes, or until `quorate decision ack` of the first.",
         ],
         declaration: Some(Declaration {
-            method: "sole-voter".into(),
+            method: SOLE_VOTER.into(),
             needs_running_survivor: true,
+            keeps_command: true,
             preferred_method: Some("exec".into()),
             ..Declaration::default()
         }),

@@ -1,7 +1,7 @@
 //! The node's readings. The position is the sum of its vaults' heights; the API shows no history.
 //!
 //! A leader that has lost its majority still names itself, so the other voters must confirm it. Only such
-//! a confirmed leader of version A says that it serves. Its voters may be fewer than the charter's.
+//! a confirmed leader of one Raft group says that it serves. Its voters may be fewer than the charter's.
 
 use std::time::Duration;
 
@@ -10,11 +10,13 @@ use quorate_attest::id::Word;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_platform::{blocking, file};
+use quorate_proto::pb::v1::HostCheck;
 use quorate_proto::shell;
 
-use super::LedgerAdapter;
-use super::cluster::{NodeStatus, Version};
-use super::preflight::{EXPORT, too_long_for_new_node};
+use super::Ledger;
+use super::catch_up;
+use super::cluster::NodeStatus;
+use super::version::Version;
 use crate::action::{Cutoff, DiskError, DiskRead, MemberReader, Symptom, Unsaved};
 use crate::host::join::join_all;
 use crate::host::{disk_identity, patience};
@@ -25,12 +27,12 @@ const OTHERS: Duration = Duration::from_secs(1);
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl MemberReader for LedgerAdapter {
+impl MemberReader for Ledger {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {
             let next = match self.version_on_disk() {
                 Some(Version::A) => "a start would empty the node, so rejoin it if it has stopped",
-                Some(Version::B) => "start the node",
+                Some(Version::A2 | Version::A3 | Version::B) => "start the node",
                 None => "start the node, but rejoin it instead if its data was moved aside",
             };
             format!("{why}; {next}, or check it in `nodes` of [adapter.inferadb-ledger]")
@@ -47,26 +49,26 @@ impl MemberReader for LedgerAdapter {
             None => (has_quorum == Some(false)).then(|| {
                 let next = match own.version {
                     Version::A => "reconnect them, but restart no node: a start empties it",
-                    Version::B => "start or reconnect them",
+                    Version::A2 | Version::A3 | Version::B => "start or reconnect them",
                 };
                 format!("no majority of the voters follows its leader; {next}")
             }),
         };
         let mut reading = Reading::at(own.emptied().is_none().then(|| own.position()));
         reading.participating = if problem.is_some() { Some(false) } else { has_quorum };
-        reading.role = match (own.version, own.leader == own.id, has_quorum) {
+        reading.role = match (own.leader == own.id, has_quorum) {
             // Each vault has a leader of its own.
-            (Version::B, _, _) => Some(Role::NotApplicable),
-            (Version::A, true, Some(true)) => Some(Role::Writer),
-            (Version::A, true, None) => None,
-            (Version::A, true, Some(false)) | (Version::A, false, _) => Some(Role::Follower),
+            _ if own.version == Version::B => Some(Role::NotApplicable),
+            (true, Some(true)) => Some(Role::Writer),
+            (true, None) => None,
+            (true, Some(false)) | (false, _) => Some(Role::Follower),
         };
         let serves = reading.role == Some(Role::Writer) && problem.is_none();
         reading.serving = has_quorum.filter(|has_quorum| !has_quorum || serves);
         reading.problem = problem;
         reading.history = self.history_by_id().await;
         self.ids.learn(&mut reading);
-        if let Some(directory) = self.directory.clone().filter(|_| own.version == Version::B) {
+        if let Some(directory) = self.directory.clone().filter(|_| own.version != Version::A) {
             self.footprint.note(directory);
         }
         Ok(reading)
@@ -80,8 +82,8 @@ impl MemberReader for LedgerAdapter {
         Box::pin(self.unsaved(stops, deadline)).await
     }
 
-    /// Only a disk without data has a position. Version A discards its state at a start, and version B
-    /// finds its heights only by executing its write-ahead log.
+    /// Only a disk without data has a position. Version A discards its state at a start, and the others
+    /// keep their heights in files that only the Ledger reads.
     async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
         if !of.is_own() {
             return Err(DiskError::Unsupported(None));
@@ -109,8 +111,22 @@ impl MemberReader for LedgerAdapter {
         if symptom != Symptom::Stopped {
             return None;
         }
-        let why = too_long_for_new_node(&self.ask(deadline / 2).await.witness())?;
-        Trouble::new(cause::CANNOT_REJOIN, format!("it cannot come back: {why}"), EXPORT)
+        // Such a node starts on its own data, and needs no rejoin.
+        if self.version_on_disk().is_some_and(|version| version != Version::A) {
+            return None;
+        }
+        let now = self.ask(deadline / 2).await;
+        let (why, next) = now.members().find_map(|(_, source)| catch_up::obstacle(source, None))?;
+        Trouble::new(cause::CANNOT_REJOIN, format!("it cannot come back: {why}"), next)
+    }
+
+    async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
+        let running = self.own_status(deadline).await.ok().map(|own| own.version);
+        let has_procedure = self.declare.as_ref().is_some_and(|it| it.procedure.is_some());
+        let version = running.or(self.version_on_disk()).filter(|_| !has_procedure);
+        let fix = "run such a commit, or set declare.procedure to a recovery of your own";
+        let why = version.and_then(Version::cannot_be_recovered);
+        Vec::from_iter(why.map(|why| HostCheck::failed("version", why, fix)))
     }
 
     async fn was_started(&self) -> Option<bool> {
@@ -125,7 +141,7 @@ impl MemberReader for LedgerAdapter {
     }
 }
 
-impl LedgerAdapter {
+impl Ledger {
     /// Returns the history that stands for the node id in the data directory.
     async fn history_by_id(&self) -> Option<Word> {
         let path = self.directory.as_ref()?.join("node_id");
@@ -135,7 +151,7 @@ impl LedgerAdapter {
 
     /// Asks the own node for its members and its vaults' tips.
     pub(super) async fn own_status(&self, deadline: Duration) -> Result<NodeStatus, String> {
-        let node = self.nodes.iter().find(|node| node.member == self.member);
+        let node = self.node(&self.member);
         let node = node.ok_or("its address is not configured")?;
         let asked = patience::timeout(deadline, node.tips(self.caller, deadline)).await;
         asked.unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
@@ -143,7 +159,7 @@ impl LedgerAdapter {
 
     /// Returns the problem of the own node `id`, which waits outside the cluster.
     fn not_added(&self, id: u64) -> String {
-        let node = self.nodes.iter().find(|node| node.member == self.member);
+        let node = self.node(&self.member);
         let address = node.map(|node| format!("address={}", node.address())).unwrap_or_default();
         let add = shell::quorate("proposal create add-member")
             .argument(format_args!("member:{}", self.member))

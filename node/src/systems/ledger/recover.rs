@@ -6,9 +6,11 @@ use std::path::PathBuf;
 use quorate_attest::id::Digest;
 use serde::Deserialize;
 
+use super::Ledger;
+use super::change::answer;
 use super::cluster::{Cluster, Tip, Vault};
-use super::{Action, Change, Execution, LedgerAdapter, Order, answer};
 use crate::action::Precondition;
+use crate::action::step::{Done, Step, StepError};
 use crate::host::program::{Output, Program};
 use crate::member::copies::Copies;
 
@@ -22,51 +24,75 @@ pub(super) enum Copier {
 }
 
 impl Copier {
-    async fn copy(&self, member: &str, vault: Vault, order: &Order) -> Result<(), String> {
+    async fn copy(&self, member: &str, vault: Vault, step: &Step) -> Result<(), String> {
         match self {
             Self::Program(program) => {
                 let input = format!("{{\"member\":\"{member}\",\"vault\":\"{vault}\"}}");
                 let program = program.with_input(input);
-                let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
+                let output = program.run(Some(&step.tag), step.left(), &step.stop).await;
                 let answer = output.and_then(Output::answer);
                 CopyReport::read(&answer.map_err(|failure| failure.to_string())?).map(drop)
             }
             Self::Agent(copies) => {
-                let kept = copies.keep(&order.proposal, order.deadline / 2).await;
+                let kept = copies.keep(&step.tag, step.left() / 2).await;
                 kept.map(drop).map_err(|failure| failure.to_string())
             }
         }
     }
 }
 
-impl LedgerAdapter {
-    pub(super) async fn recover(
+impl Ledger {
+    /// Checks that the replica of `member` differs from a majority's, and can be copied.
+    pub(super) fn recovery_conditions(
         &self,
-        action: &Action,
+        member: &str,
         vault: Vault,
         now: &Cluster<'_>,
-        order: &Order,
-    ) -> Execution {
-        let (Some((own, _)), Some(copy)) = (now.of(&self.member), &self.forensic) else {
-            return Execution::refused("this node does not answer, or nothing copies its data");
+    ) -> Vec<Precondition> {
+        let (agreed, target) = (now.agreed(vault), now.of(member));
+        let own = target.and_then(|(_, says)| says.tips.get(&vault));
+        let says_so = target.is_some_and(|(_, says)| says.diverged.contains(&vault));
+        let text = |tip: &Tip| format!("root {} at height {}", tip.root, tip.height);
+        let none = "no majority reports one root; if a node has just caught up, write to the vault \
+                    and try again";
+        let majority = agreed.as_ref().map_or(none.to_owned(), text);
+        let tip = own.map_or("no tip".to_owned(), text);
+        let report = if says_so { "reports a" } else { "reports no" };
+        let replica = format!("the replica has {tip}, and {report} divergence");
+        let copy = "the data directory is copied aside first";
+        vec![
+            Precondition::check("majority-agrees", agreed.is_some(), majority),
+            Precondition::check("replica-differs", differs(own, agreed.as_ref(), says_so), replica),
+            Precondition::check("forensic-copy", self.forensic.is_some(), copy),
+        ]
+    }
+
+    pub(super) async fn recover(
+        &self,
+        member: &str,
+        vault: Vault,
+        step: &Step,
+    ) -> Result<Done, StepError> {
+        let own = self.node(member).filter(|_| member == self.member);
+        let Some((own, copier)) = own.zip(self.forensic.as_ref()) else {
+            return Err(StepError::Refused(format!(
+                "this agent runs beside member:{}",
+                self.member
+            )));
         };
-        if let Err(why) = copy.copy(&self.member, vault, order).await {
-            return Execution::refused(format!("no forensic copy: {why}"));
-        }
+        let copied = copier.copy(member, vault, step).await;
+        copied.map_err(|why| StepError::Refused(format!("no forensic copy: {why}")))?;
         // The copy took time, in which the replica may have caught up.
-        let now = self.ask(order.deadline).await;
-        let conditions = self.conditions(action, &Change::Recover { vault }, &now);
-        if let Err(why) = Precondition::require(&conditions) {
-            return Execution::refused(format!("after the copy {why}"));
-        }
-        let said = own.client.recover(vault, order.deadline).await;
-        answer(said.map(|said| (said.success, said.message)))
+        let now = self.ask(step.left()).await;
+        Precondition::require(&self.recovery_conditions(member, vault, &now))
+            .map_err(|why| StepError::Refused(format!("after the copy {why}")))?;
+        answer(own.client.recover(vault, step.left()).await.map(|it| (it.success, it.message)))
     }
 }
 
 /// Whether a replica is to be recovered. *Diverged* is said of the vault on every node, so a node with
 /// the majority's tip is not it; one that is lower may only lag, unless it is said to have diverged.
-pub(super) fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) -> bool {
+fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) -> bool {
     match (own, agreed) {
         (Some(own), Some(agreed)) if own.height == agreed.height => {
             // Without the majority's root, only the ledger's own word is left.

@@ -1,7 +1,7 @@
 //! Comparison of two replicas of a vault.
 //!
-//! Equal state roots prove equal data. Different ones prove nothing: a node of version A that has just
-//! caught up reports the root of the first block it received. The data itself then settles it.
+//! Equal state roots prove equal data. Different ones prove nothing: a node that has just caught up
+//! reports the root of the first block it received, or none. The data itself then settles it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,10 +12,11 @@ use quorate_proto::foreign::ledger::{
 };
 use sha2::{Digest as _, Sha256};
 
-use super::cluster::{Node, NodeStatus, Tip, Vault, Version};
+use super::cluster::{Node, NodeStatus, Tip, Vault};
+use super::version::Version;
 
 /// The most entities, and the most relationships, that are compared in one vault.
-pub(super) const COMPARED_MAX: usize = 20_000;
+const COMPARED_MAX: usize = 20_000;
 /// The prefix of version B's audit records, of which a node that has caught up holds fewer.
 const AUDIT: &str = "_audit:";
 const PAGE: u32 = 1_000;

@@ -9,16 +9,17 @@ use quorate_attest::reading::{Reading, Role};
 use quorate_attest::shell;
 use quorate_platform::blocking;
 
-use super::LedgerAdapter;
-use super::cluster::{Cluster, Version, heights};
+use super::Ledger;
+use super::cluster::{Cluster, heights};
 use super::replica::{Comparison, Mismatch, Replica};
+use super::version::Version;
 use crate::action::operation::{self, Examined, Found, Operations, Watch};
 use crate::action::{Action, PrepareRefused, Unsaved, Witness};
 use crate::reading::MemberMemory;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Operations for LedgerAdapter {
+impl Operations for Ledger {
     async fn examine(
         &self,
         _action: &Action,
@@ -47,7 +48,7 @@ impl Operations for LedgerAdapter {
     }
 }
 
-impl LedgerAdapter {
+impl Ledger {
     /// Reads what the node would come back with, if it is of version A or has older files. Either way it
     /// votes and answers reads as if it had everything.
     pub(super) async fn unsaved(&self, stops: bool, deadline: Duration) -> Option<Unsaved> {
@@ -69,7 +70,9 @@ impl LedgerAdapter {
             last.filter(|it| it.role.is_some() || it.position > Some(0)).map(|it| it.role);
         let by_role =
             |role| if role == Some(Role::NotApplicable) { Version::B } else { Version::A };
-        let version = own.map(|says| says.version).or(on_disk);
+        // The files of version A outweigh any answer.
+        let version =
+            on_disk.filter(|it| *it == Version::A).or(own.map(|says| says.version)).or(on_disk);
         let version = version.or_else(|| now.live().map(|(_, says)| says.version).next());
         let Some(version) = version.or_else(|| last_role.map(by_role)) else {
             // A stopped node that nobody has ever read is taken for a new one.
@@ -85,7 +88,7 @@ impl LedgerAdapter {
             .argument(format_args!("member:{}", self.member));
         let rejoin =
             format!("while the others have a quorum, move its data aside and run `{rejoin}`");
-        if version == Version::B {
+        if version != Version::A {
             let (directory, files) = (self.directory.clone()?, self.footprint.clone());
             let is_older =
                 own.is_none() && blocking::run(move || files.is_older(&directory)).await.ok()?;
@@ -117,13 +120,8 @@ impl LedgerAdapter {
         })
     }
 
-    /// Tells the version when no node answers: only version B writes a file `cluster_id`.
     pub(super) fn version_on_disk(&self) -> Option<Version> {
-        let directory = self.directory.as_ref()?;
-        if directory.join("cluster_id").exists() {
-            return Some(Version::B);
-        }
-        directory.join("raft.db").exists().then_some(Version::A)
+        Version::on_disk(self.directory.as_ref()?)
     }
 
     async fn came_back(

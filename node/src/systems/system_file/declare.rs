@@ -42,6 +42,7 @@ impl FileAdapter {
             without_restart: self.is_by_call(None).then(|| self.config.clone()),
             creates_directory: true,
             restored_log_bytes: None,
+            procedure: None,
         }
     }
 

@@ -1,14 +1,17 @@
-//! Fake ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A and B,
-//! with what its answers hide.
+//! Fake ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A, A2 and B,
+//! with what its answers hide. Version A3 follows its source.
 //!
 //! Version A also empties its state at every start, reports a stale root after catching up, and
-//! crashes when it catches up on 30 blocks. At version B only the leader answers `GetTip`.
+//! crashes when it catches up on 30 blocks. A node of A2 with entries that it has not applied refuses
+//! `GetTip` without a leader. At version B only the leader answers `GetTip`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use quorate_node::action::Permits;
 use quorate_proto::foreign::ledger::admin_service_server::{AdminService, AdminServiceServer};
 use quorate_proto::foreign::ledger::health_service_server::{HealthService, HealthServiceServer};
+use quorate_proto::foreign::ledger::raft_service_server::{RaftService, RaftServiceServer};
 use quorate_proto::foreign::ledger::read_service_server::{ReadService, ReadServiceServer};
 use quorate_proto::foreign::ledger::vault_service_server::{VaultService, VaultServiceServer};
 use quorate_proto::foreign::ledger::write_service_server::{WriteService, WriteServiceServer};
@@ -26,10 +29,28 @@ pub(crate) const NO_ROOT: u8 = 0;
 /// The number of blocks at once that crashes version A.
 const CRASH_AT: u64 = 30;
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Version {
+    #[default]
+    A,
+    A2,
+    /// From 1d6ccd5 on, where `ListVaults` has moved.
+    A3,
+    B,
+}
+
 /// What the nodes know.
 #[derive(Debug, Default)]
 pub(crate) struct World {
-    pub(crate) version_b: bool,
+    pub(crate) version: Version,
+    /// The permission that a start takes, as its gate would.
+    pub(crate) permits: Permits,
+    /// The index of each node's last log entry, if that is not 1.
+    pub(crate) logs: BTreeMap<u64, u64>,
+    /// The blocks of vault 1/10 that are in the logs, and are applied once there is a leader.
+    pub(crate) unapplied: u64,
+    /// The nodes that were asked for a vote before they had a log.
+    pub(crate) voted_early: BTreeSet<u64>,
     /// Each node's own members: id, and whether it votes.
     pub(crate) members: BTreeMap<u64, BTreeMap<u64, bool>>,
     pub(crate) leader: u64,
@@ -88,6 +109,7 @@ pub(crate) fn serve_on(
     let router = tonic::transport::Server::builder()
         .add_service(AdminServiceServer::new(node.clone()))
         .add_service(VaultServiceServer::new(node.clone()))
+        .add_service(RaftServiceServer::new(node.clone()))
         .add_service(ReadServiceServer::new(node.clone()))
         .add_service(WriteServiceServer::new(node.clone()))
         .add_service(HealthServiceServer::new(node));
@@ -110,6 +132,9 @@ impl World {
             (live * 2 > voters.len()).then_some((seen, *id))
         };
         self.leader = self.up.iter().filter_map(reaches).max().map_or(0, |(_, id)| id);
+        if let Some(tip) = self.tips.get_mut(&self.leader).and_then(|it| it.get_mut(&(1, 10))) {
+            tip.0 += std::mem::take(&mut self.unapplied);
+        }
         let up = self.up.clone();
         self.replicate();
         // Nothing reaches a node that does not run.
@@ -132,7 +157,7 @@ impl World {
             for (key, tip) in &tips {
                 received += self.catch_up(*id, *key, *tip);
             }
-            if !self.version_b && received >= CRASH_AT {
+            if self.version == Version::A && received >= CRASH_AT {
                 self.crashed.insert(*id);
             }
         }
@@ -149,7 +174,7 @@ impl World {
         let held = self.entities.get(&self.leader).cloned().unwrap_or_default();
         let held = held.into_iter().filter(|((vault, _), _)| *vault == key);
         self.entities.entry(id).or_default().extend(held);
-        if blocks > 1 && !self.version_b {
+        if blocks > 1 && self.version != Version::B {
             self.stale.insert((id, key));
         } else {
             self.stale.remove(&(id, key));
@@ -179,6 +204,7 @@ impl Node {
         GetVaultResponse {
             organization: Some(OrganizationSlug { slug: key.0 }),
             vault: Some(VaultSlug { slug: key.1 }),
+            height: 0,
         }
     }
 
@@ -230,7 +256,7 @@ impl AdminService for Node {
 
     async fn get_node_info(&self, _: Request<GetNodeInfoRequest>) -> Answer<GetNodeInfoResponse> {
         let world = self.world.lock().await;
-        let state = if world.version_b { "running" } else { "" };
+        let state = if world.version == Version::B { "running" } else { "" };
         Ok(Response::new(GetNodeInfoResponse {
             node_id: self.id,
             address: "0.0.0.0:50051".into(),
@@ -302,6 +328,25 @@ impl AdminService for Node {
         Ok(Response::new(RecoverVaultResponse { success: true, message: "recovered".into() }))
     }
 
+    async fn get_blinding_key_rehash_status(
+        &self,
+        _: Request<GetBlindingKeyRehashStatusRequest>,
+    ) -> Answer<GetBlindingKeyRehashStatusResponse> {
+        if self.world.lock().await.version == Version::A {
+            return Err(Status::unimplemented("version A"));
+        }
+        Ok(Response::new(GetBlindingKeyRehashStatusResponse {}))
+    }
+
+    async fn get_vault(&self, request: Request<GetVaultRequest>) -> Answer<GetVaultResponse> {
+        let asked = request.into_inner();
+        let key = key(asked.organization, asked.vault);
+        let world = self.world.lock().await;
+        let tip = world.tips.get(&self.id).and_then(|tips| tips.get(&key));
+        let height = tip.ok_or_else(|| Status::not_found("no such vault"))?.0;
+        Ok(Response::new(GetVaultResponse { height, ..self.info(key) }))
+    }
+
     async fn list_organizations(
         &self,
         _: Request<ListOrganizationsRequest>,
@@ -332,7 +377,7 @@ impl AdminService for Node {
     }
 
     async fn list_vaults(&self, _: Request<ListVaultsRequest>) -> Answer<ListVaultsResponse> {
-        if self.world.lock().await.version_b {
+        if matches!(self.world.lock().await.version, Version::A3 | Version::B) {
             return Err(Status::unimplemented("version B"));
         }
         let vaults = self.keys().await.into_iter().map(|key| self.info(key)).collect();
@@ -341,11 +386,52 @@ impl AdminService for Node {
 }
 
 #[tonic::async_trait]
+impl RaftService for Node {
+    async fn vote(&self, request: Request<RaftVoteRequest>) -> Answer<RaftVoteResponse> {
+        let mut world = self.world.lock().await;
+        if world.version == Version::A3 && request.into_inner().region.is_some() {
+            return Err(Status::invalid_argument("unknown region value"));
+        }
+        if world.members.get(&self.id).is_none_or(BTreeMap::is_empty) {
+            world.voted_early.insert(self.id);
+        }
+        let last = RaftLogId { term: 1, index: world.logs.get(&self.id).copied().unwrap_or(1) };
+        let vote = RaftVote { term: 9, node_id: self.id, committed: false };
+        Ok(Response::new(RaftVoteResponse { vote: Some(vote), last_log_id: Some(last) }))
+    }
+
+    /// An entry that it cannot decode is dropped, with success.
+    async fn append_entries(
+        &self,
+        request: Request<RaftAppendEntriesRequest>,
+    ) -> Answer<RaftAppendEntriesResponse> {
+        self.counted().await;
+        let (asked, mut world) = (request.into_inner(), self.world.lock().await);
+        let (vote, last) = (asked.vote.unwrap_or_default(), world.logs.get(&self.id).copied());
+        let last = RaftLogId { term: 1, index: last.unwrap_or(1) };
+        assert_eq!(asked.prev_log_id, Some(last), "any other entry would cut its log");
+        assert!(vote.committed && vote.term > 9 && vote.node_id != self.id, "{vote:?}");
+        let (address, mut entry) = (&world.addresses[&self.id], Vec::new());
+        for number in
+            [vote.term, last.index + 1, 2, 1, 1, self.id, 1, self.id, address.len() as u64]
+        {
+            prost::encoding::encode_varint(number, &mut entry);
+        }
+        entry.extend(address.as_bytes());
+        if asked.entries == [entry] && !world.only_says {
+            world.members.insert(self.id, BTreeMap::from([(self.id, true)]));
+            world.elect();
+        }
+        Ok(Response::new(RaftAppendEntriesResponse { success: true }))
+    }
+}
+
+#[tonic::async_trait]
 impl VaultService for Node {
     /// One vault on each page.
     async fn list_vaults(&self, request: Request<ListVaultsRequest>) -> Answer<ListVaultsResponse> {
         let asked = request.into_inner();
-        if !self.world.lock().await.version_b {
+        if matches!(self.world.lock().await.version, Version::A | Version::A2) {
             return Err(Status::unimplemented("version A"));
         }
         if asked.caller != Some(UserSlug { slug: 7 }) {
@@ -447,8 +533,11 @@ impl ReadService for Node {
         let asked = request.into_inner();
         let key = key(asked.organization, asked.vault);
         let world = self.world.lock().await;
-        if world.version_b && world.leader != self.id {
+        if world.version == Version::B && world.leader != self.id {
             return Err(Status::unavailable("Not the leader for this region"));
+        }
+        if world.unapplied > 0 {
+            return Err(Status::unavailable("No leader available for forwarding"));
         }
         let tip = world.tips.get(&self.id).and_then(|tips| tips.get(&key));
         let (height, root) = tip.copied().ok_or_else(|| Status::not_found("no such vault"))?;

@@ -14,7 +14,7 @@ use quorate_node::config::ProbeConfig;
 use quorate_node::host::{GateConfig, process_marker};
 use tokio::sync::Mutex;
 
-use super::ledger::{Key, World};
+use super::ledger::{Key, Version, World};
 use super::ledger_disk::{Machine, lay};
 use crate::common::adapter::{SOON, action_with, no_probes, order, tables, try_prepare};
 use crate::common::{eventually, token};
@@ -29,7 +29,7 @@ pub(crate) struct DeadCluster {
     pub(crate) world: Arc<Mutex<World>>,
     pub(crate) ports: [u16; 4],
     pub(crate) survivor: Machine,
-    pub(crate) seat: Machine,
+    pub(crate) second: Machine,
     pub(crate) third: Machine,
 }
 
@@ -38,16 +38,16 @@ pub(crate) fn tips() -> BTreeMap<Key, (u64, u8)> {
 }
 
 impl DeadCluster {
-    pub(crate) async fn new(survives: (&str, &str)) -> Self {
+    pub(crate) async fn new(version: Version, survives: (&str, &str)) -> Self {
         let base = tempfile::tempdir().expect("a directory");
-        let world = Arc::new(Mutex::new(World::default()));
+        let world = Arc::new(Mutex::new(World { version, ..World::default() }));
         let ports = [(); 4].map(|()| quorate_harness::ports::block(1));
         let survivor = Machine::new(base.path(), "n1", ports[0], survives, &world);
-        let seat = Machine::new(base.path(), "n2", ports[1], RESTS, &world);
+        let second = Machine::new(base.path(), "n2", ports[1], RESTS, &world);
         let third = Machine::new(base.path(), "n3", ports[2], RESTS, &world);
-        lay(&survivor.data, 1, &[1, 2, 3], &tips());
+        lay(&survivor.data, version, 1, &[1, 2, 3], &tips());
         survivor.supervisor.start().await.expect("started");
-        let dead = Self { base, world, ports, survivor, seat, third };
+        let dead = Self { base, world, ports, survivor, second, third };
         dead.answers(1).await;
         {
             let mut world = dead.world.lock().await;
@@ -72,46 +72,51 @@ impl DeadCluster {
         .await;
     }
 
-    pub(crate) fn params(&self) -> Vec<String> {
-        let directory = self.seat.data.display();
-        let mut params: Vec<String> = [
-            "method reseat",
-            "survivor n1",
-            "dead n2 attest:burnt",
-            "dead n3 attest:burnt",
-            "identity n2 -",
-            "identity n3 -",
-            "member n2",
-            "host host-7",
-            "node-id n2 2",
-            "node-id n3 3",
-            "height n1 1/10:5",
-            "height n3 1/10:7",
-        ]
-        .map(str::to_owned)
-        .into();
-        params.push(format!("directory {directory}"));
-        params.sort();
-        params
+    /// Starts n2 on an empty disk under its old id, and waits until the two have a leader.
+    pub(crate) async fn start_second(&self) {
+        std::fs::create_dir_all(&self.second.data).expect("a directory");
+        std::fs::write(self.second.data.join("node_id"), "2").expect("an id");
+        self.second.supervisor.start().await.expect("started");
+        self.answers(2).await;
     }
 
     pub(crate) fn action(&self, change: impl Fn(&str) -> Option<String>) -> Action {
-        let params: Vec<String> = self.params().iter().filter_map(|param| change(param)).collect();
+        let params = [
+            "dead n2 attest:burnt",
+            "dead n3 attest:burnt",
+            "height n1 1/10:5",
+            "height n3 1/10:7",
+            "identity n2 -",
+            "identity n3 -",
+            "method sole-voter",
+            "node-id n2 2",
+            "node-id n3 3",
+            "survivor n1",
+        ];
+        let params = Vec::from_iter(params.into_iter().filter_map(change));
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
         action_with(Kind::DeclareDead, "cluster:demo", &params)
     }
 
-    pub(crate) fn reseat(&self) -> Action {
+    pub(crate) fn declaration(&self) -> Action {
         self.action(|param| Some(param.to_owned()))
     }
 
     /// Returns a declaration with method `exec` that accepts a restart.
     pub(crate) fn exec(&self) -> Action {
-        self.action(|param| match param.split(' ').next() {
-            Some("host" | "directory" | "node-id") => None,
-            Some("member") => Some("allow-restart yes".to_owned()),
-            _ => Some(param.replace("method reseat", "method exec")),
+        self.action(|param| match param {
+            "node-id n2 2" => None,
+            "node-id n3 3" => Some("allow-restart yes".to_owned()),
+            _ => Some(param.replace("sole-voter", "exec")),
         })
+    }
+
+    /// Arms the permission that an executor holds, and lets the next start take it.
+    pub(crate) async fn armed(&self) -> (Permits, Armed) {
+        let permits = self.world.lock().await.permits.clone();
+        let cluster = "demo".parse().expect("id");
+        let armed = permits.arm(Carried { cluster, token: token(1), certificate: vec![1] });
+        (permits, armed)
     }
 
     /// Returns the setting for a procedure that runs `before`, then starts the survivor with `--single`.
@@ -133,7 +138,7 @@ impl DeadCluster {
     pub(crate) fn beside(&self, member: &str, permits: &Permits, extra: &str) -> Arc<dyn Adapter> {
         let machine = match member {
             "n1" => &self.survivor,
-            "n2" => &self.seat,
+            "n2" => &self.second,
             _ => &self.third,
         };
         let table = self.table(&machine.data, extra);
@@ -205,14 +210,6 @@ pub(crate) fn all_built(
     adapters::build(&site, &tables(table)).map_err(|refused| refused.to_string())
 }
 
-/// The executor's behaviour while the survivor's part is executed.
-pub(crate) fn armed() -> (Permits, Armed) {
-    let permits = Permits::default();
-    let cluster = "demo".parse().expect("id");
-    let armed = permits.arm(Carried { cluster, token: token(1), certificate: vec![1] });
-    (permits, armed)
-}
-
 pub(crate) fn unmet(prepared: &Prepared) -> &str {
     prepared.unmet().map_or("", |unmet| unmet.name.as_str())
 }
@@ -225,13 +222,13 @@ pub(crate) fn long() -> Order {
     order(Duration::from_secs(30))
 }
 
-/// The survivor's part, executed and verified.
+/// Executes and verifies a declaration.
 pub(crate) async fn kept(
     dead: &DeadCluster,
     extra: &str,
     action: &Action,
 ) -> (Arc<dyn Adapter>, Prepared, Order, Effect) {
-    let (permits, _armed) = armed();
+    let (permits, _armed) = dead.armed().await;
     let adapter = dead.beside("n1", &permits, extra);
     let before = prepared(&*adapter, action).await;
     assert_eq!(before.unmet(), None, "{before:?}");
@@ -239,6 +236,6 @@ pub(crate) async fn kept(
     let done = adapter.execute(&before, &order).await;
     assert_eq!(done.answer, Answer::Applied, "{done:?}");
     dead.answers(1).await;
-    let verdict = adapter.verify(&before, SOON).await;
+    let verdict = adapter.verify(&before, SOON * 3).await;
     (adapter, before, order, verdict.effect)
 }

@@ -1,9 +1,9 @@
-//! Fake ledger of version A on a disk: what a node is comes from its data directory, and whether it
-//! answers from whether its process runs, as it was measured at b3a0d71.
+//! Fake ledger on a disk: what a node is comes from its data directory, and whether it
+//! answers from whether its process runs, as it was measured at b3a0d71 and 5a5ebea.
 //!
 //! `raft.db` has the members, `state.db` the vaults, `node_id` the id. With a `raft.db` every start
 //! resumes it, whatever the flags say; `--single` without one is a new and empty ledger. A second
-//! start of version A keeps the heights and loses the data.
+//! start of version A keeps the heights and loses the data. Version A2 has both files in `global`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,14 +17,27 @@ use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use super::ledger::{Key, World, serve_on};
+use super::ledger::{Key, Version, World, serve_on};
+use crate::common::token;
+
+/// Returns the folder with the databases.
+fn files(data: &Path, version: Version) -> PathBuf {
+    if version == Version::A2 { data.join("global") } else { data.to_owned() }
+}
 
 /// Writes what a node of this id keeps on its disk.
-pub(crate) fn lay(data: &Path, id: u64, members: &[u64], tips: &BTreeMap<Key, (u64, u8)>) {
-    fs::create_dir_all(data.join("snapshots")).expect("a data directory");
+pub(crate) fn lay(
+    data: &Path,
+    version: Version,
+    id: u64,
+    members: &[u64],
+    tips: &BTreeMap<Key, (u64, u8)>,
+) {
+    let files = files(data, version);
+    fs::create_dir_all(files.join("snapshots")).expect("a data directory");
     fs::write(data.join("node_id"), id.to_string()).expect("node_id");
-    fs::write(data.join("blocks.db"), "blocks").expect("blocks.db");
-    keep(data, &members.iter().map(|id| (*id, true)).collect(), tips);
+    fs::write(files.join("blocks.db"), "blocks").expect("blocks.db");
+    keep(&files, &members.iter().map(|id| (*id, true)).collect(), tips);
 }
 
 fn keep(data: &Path, members: &BTreeMap<u64, bool>, tips: &BTreeMap<Key, (u64, u8)>) {
@@ -135,7 +148,7 @@ async fn watch(
                 && found.is_some()
                 && supervisor.find() == found
             {
-                keep(&data, members, tips);
+                keep(&files(&data, world.version), members, tips);
             }
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -144,9 +157,12 @@ async fn watch(
 
 /// What a start makes of a data directory.
 fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
-    fs::create_dir_all(data).expect("a data directory");
-    let text = |file: &str| fs::read_to_string(data.join(file)).ok();
-    let id = text("node_id")
+    world.permits.take(token(1));
+    let files = files(data, world.version);
+    fs::create_dir_all(&files).expect("a data directory");
+    let text = |file: &str| fs::read_to_string(files.join(file)).ok();
+    let id = fs::read_to_string(data.join("node_id"))
+        .ok()
         .and_then(|id| id.parse().ok())
         .unwrap_or(9_000 + world.started.len() as u64);
     fs::write(data.join("node_id"), id.to_string()).expect("node_id");
@@ -165,14 +181,14 @@ fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
         // A leader, HEALTHY, of nothing.
         None if flags.contains("--single") => {
             let members = BTreeMap::from([(id, true)]);
-            keep(data, &members, &BTreeMap::new());
+            keep(&files, &members, &BTreeMap::new());
             (members, BTreeMap::new())
         }
         None => (BTreeMap::new(), BTreeMap::new()),
     };
     world.members.insert(id, members);
     world.tips.insert(id, tips);
-    if !world.started.insert(id) && !world.version_b {
+    if !world.started.insert(id) && world.version == Version::A {
         world.empty(id);
     }
     world.up.insert(id);

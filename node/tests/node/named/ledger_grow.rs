@@ -1,4 +1,4 @@
-//! Growing a ledger back and restarting its members, against the fake with version A's defects.
+//! Growing a ledger back and restarting its members, against the fake with each version's defects.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -6,17 +6,15 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::{Kind, Touch};
-use quorate_node::action::plan::plan_of;
 use quorate_node::action::witness::Measure;
-use quorate_node::action::{
-    Action, Adapter, ConditionResult, Cutoff, DiskRead, MeasuredEffect, Permits, Symptom,
-};
+use quorate_node::action::{Action, Adapter, ConditionResult, Cutoff, DiskRead, Permits, Symptom};
 use quorate_node::adapters::{Adapters, ReadmitAdapter};
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, HeldBack};
 use quorate_node::host::GateConfig;
 use quorate_node::host::clock::Clock;
 
+use super::ledger::Version;
 use super::ledger_dead_cluster::{
     DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,
 };
@@ -25,18 +23,18 @@ use crate::common::adapter::{SOON, action_with, order, paused_once};
 use crate::common::eventually;
 use crate::common::world::World;
 
-/// Executes both parts of a reseat, and returns the seat's verdict.
-async fn reseat(dead: &DeadCluster, deadline: Duration) -> MeasuredEffect {
-    assert_eq!(kept(dead, "", &dead.reseat()).await.3, Effect::Effective);
-    let seat = dead.beside("n2", &Permits::default(), "");
-    let before = prepared(&*seat, &dead.reseat()).await;
-    seat.execute(&before, &order(deadline)).await;
-    seat.verify(&before, SOON).await
+/// Returns n1 and n2 of version A, of which n2 has just caught up.
+async fn two_nodes() -> DeadCluster {
+    let dead = DeadCluster::new(Version::A, RESTS).await;
+    dead.world.lock().await.members.insert(1, [(1, true), (2, true)].into());
+    dead.start_second().await;
+    dead
 }
 
-async fn two_nodes() -> DeadCluster {
-    let dead = DeadCluster::new(RESTS).await;
-    assert_eq!(reseat(&dead, long().deadline).await.effect, Effect::Effective);
+/// Returns n1 of version A2 after its declaration.
+async fn declared() -> DeadCluster {
+    let dead = DeadCluster::new(Version::A2, RESTS).await;
+    assert_eq!(kept(&dead, "", &dead.declaration()).await.3, Effect::Effective);
     dead
 }
 
@@ -214,43 +212,52 @@ async fn the_clean_up_of_a_join_that_never_began_deletes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seat_that_would_crash_is_refused() {
-    let dead = DeadCluster::new(RESTS).await;
-    add_blocks(&dead, 30).await;
-    let (survivor, action) = (dead.beside("n1", &Permits::default(), ""), dead.reseat());
-    let plan = plan_of(&"inferadb-ledger".parse().expect("a name"), &action);
-    let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
-    assert_eq!((preflight.position, survivor.roles().position(SOON).await), (Some(45), Some(45)));
-    let words = "n3 had 2 more blocks of vault 1/10";
-    assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
-    assert_eq!(unmet(&prepared(&*survivor, &action).await), "catch-up");
+async fn a_declared_survivor_grows_only_while_its_log_is_whole() {
+    let dead = declared().await;
+    add_blocks(&dead, 600).await;
+    dead.world.lock().await.logs.insert(1, 901);
+    let (joiner, action) = rejoin(&dead);
+    let refused = prepared(&*joiner, &action).await;
+    assert_eq!(unmet(&refused), "catch-up");
+    assert!(refused.unmet().is_some_and(|it| it.fact.contains("snapshots hold no keys")));
+    let obstacle = async |member: &str| {
+        let ledger = dead.beside(member, &Permits::default(), "");
+        ledger.roles().reader.expect("a reader").diagnose(Symptom::Stopped, SOON).await
+    };
+    assert_eq!(obstacle("n3").await.expect("an obstacle").cause.as_str(), "cannot-rejoin");
+    assert!(obstacle("n1").await.is_none(), "a node with data can start");
+
+    dead.world.lock().await.logs.insert(1, 900);
+    let before = prepared(&*joiner, &action).await;
+    let done = joiner.execute(&before, &long()).await;
+    assert_eq!(done.answer, Answer::Applied, "{done:?}");
+    assert_eq!(joiner.verify(&before, SOON).await.effect, Effect::Effective);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_seat_that_crashes_unpredicted_is_ineffective_and_the_survivor_is_left_alone() {
-    let dead = DeadCluster::new(RESTS).await;
-    let (survivor, before, ..) = kept(&dead, "", &dead.reseat()).await;
-    let seat = dead.beside("n2", &Permits::default(), "");
-    let ready = prepared(&*seat, &dead.reseat()).await;
-    add_blocks(&dead, 30).await;
-    seat.execute(&ready, &order(SOON)).await;
-    let verdict = seat.verify(&ready, SOON).await;
-    assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
-    assert!(verdict.difference.contains("crashes"), "{verdict:?}");
-    let running = dead.survivor.supervisor.find();
-    assert_eq!(survivor.rollback(&before, &long()).await.answer, Answer::Applied);
-    assert!(running.is_some() && running == dead.survivor.supervisor.find());
+async fn a_node_of_version_a2_may_restart_and_needs_no_root() {
+    let (dead, pki) = (declared().await, Pki::new());
+    let table = dead.table(&dead.survivor.data, "");
+    let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
+    assert_eq!(held_back(&config, Touch::Restart).await, None);
+    for tip in dead.world.lock().await.tips.entry(1).or_default().values_mut() {
+        tip.1 = super::ledger::NO_ROOT;
+    }
+    let adapter = dead.beside("n1", &Permits::default(), "");
+    let reader = adapter.roles().reader.expect("a reader");
+    let reading = reader.read_running(SOON).await.expect("a reading");
+    assert_eq!((reading.serving, reading.position), (Some(true), Some(16)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
-    let dead = DeadCluster::new(RESTS).await;
+    let dead = DeadCluster::new(Version::A, RESTS).await;
     dead.world.lock().await.empty(1);
     let survivor = dead.beside("n1", &Permits::default(), "");
-    assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
+    assert_eq!(unmet(&prepared(&*survivor, &dead.declaration()).await), "recoverable");
     assert_eq!(survivor.roles().position(SOON).await, None);
     write_to_every_vault(&dead, 1).await;
-    assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
+    assert_eq!(unmet(&prepared(&*survivor, &dead.declaration()).await), "recoverable");
     assert_eq!(survivor.roles().position(SOON).await, None);
 }
 
@@ -267,7 +274,7 @@ async fn held_back(config: &Config, touch: Touch) -> Option<HeldBack> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_version_a_does_not_start_on_its_data_when_no_node_answers() {
-    let (dead, pki) = (DeadCluster::new(RESTS).await, Pki::new());
+    let (dead, pki) = (DeadCluster::new(Version::A, RESTS).await, Pki::new());
     let (supervisor, port) = (&dead.survivor.supervisor, dead.ports[0]);
     supervisor.kill(supervisor.find().expect("it runs")).await.expect("it ends");
     eventually("it is silent", || std::net::TcpStream::connect(("127.0.0.1", port)).is_err()).await;
@@ -280,7 +287,7 @@ async fn a_node_of_version_a_does_not_start_on_its_data_when_no_node_answers() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_of_version_b_starts_on_its_own_files_and_not_on_older_ones() {
     let (dead, pki) = (two_nodes().await, Pki::new());
-    dead.world.lock().await.version_b = true;
+    dead.world.lock().await.version = Version::B;
     let data = &dead.survivor.data;
     std::fs::write(data.join("cluster_id"), "7").expect("the file of version B");
     let config = pki.load(&format!("{PROCESS}{}", dead.table(data, ""))).expect("a configuration");
@@ -349,7 +356,7 @@ async fn a_leader_is_the_writer_only_with_a_majority() {
         let adapter = dead.beside(member, &Permits::default(), "");
         adapter.roles().reader.expect("a reader").read_running(SOON).await.expect("a reading")
     };
-    let dead = DeadCluster::new(RESTS).await;
+    let dead = DeadCluster::new(Version::A, RESTS).await;
     dead.world.lock().await.leader = 1;
     let alone = read(&dead, "n1").await;
     assert_eq!((alone.participating, alone.serving), (Some(false), Some(false)));
@@ -389,7 +396,7 @@ async fn a_founder_serves_while_another_node_waits_to_be_added() {
 
 #[tokio::test]
 async fn only_a_disk_without_data_has_a_position() {
-    let dead = DeadCluster::new(RESTS).await;
+    let dead = DeadCluster::new(Version::A, RESTS).await;
     let adapter = dead.beside("n1", &Permits::default(), "");
     let reader = adapter.roles().reader.expect("a reader");
     let refused = reader.read_disk(DiskRead::Whole, SOON).await.expect_err("it holds data");
@@ -398,18 +405,18 @@ async fn only_a_disk_without_data_has_a_position() {
     std::fs::create_dir(&data).expect("a directory");
     std::fs::write(data.join("node_id"), "7").expect("a file");
     let (table, permits) = (dead.table(&data, ""), Permits::default());
-    let fresh = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
+    let fresh = built(&table, "n2", &dead.second, &permits).expect("the table is good");
     let reading = fresh.roles().reader.expect("a reader").read_disk(DiskRead::Whole, SOON).await;
     assert_eq!(reading.expect("a reading").position, Some(0));
 }
 
 #[tokio::test]
 async fn no_start_is_advised_for_a_stopped_node_of_version_a() {
-    let dead = DeadCluster::new(RESTS).await;
+    let dead = DeadCluster::new(Version::A, RESTS).await;
     let data = dead.base.path().join("stopped");
     std::fs::create_dir(&data).expect("a directory");
     let (table, permits) = (dead.table(&data, ""), Permits::default());
-    let stopped = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
+    let stopped = built(&table, "n2", &dead.second, &permits).expect("the table is good");
     let reader = stopped.roles().reader.expect("a reader");
     for (file, advice) in [
         (".empty", "rejoin it instead"),

@@ -17,11 +17,13 @@ use quorate_proto::foreign::ledger::{HealthCheckRequest, LeaveClusterRequest};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use super::ledger::{World, serve};
+use super::ledger::{Version, World, serve};
 use crate::common::adapter::{SOON, action_with, configured, order, paused_once, try_prepare};
 use crate::common::eventually;
 
 const VAULTS: [(u64, u64); 2] = [(1, 10), (1, 11)];
+/// The checks right before an effect get a third of it.
+const EXECUTE: Duration = Duration::from_secs(12);
 
 struct Site {
     world: Arc<Mutex<World>>,
@@ -96,12 +98,12 @@ async fn a_dead_member_is_removed_at_the_leader_and_gone_on_every_node() {
     site.kill(3).await;
     let prepared = site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"]).await;
     assert_eq!(prepared.unmet(), None, "{prepared:?}");
-    let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+    let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(executed.answer, Answer::Applied, "{executed:?}");
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
     assert_eq!(verdict.after.get("members:n1"), &Measure::Value("1 2".into()));
-    let again = site.adapter.execute(&prepared, &order(SOON)).await;
+    let again = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(again.answer, Answer::AlreadyApplied, "{again:?}");
     assert_eq!(site.world.lock().await.calls, 1);
 }
@@ -124,7 +126,7 @@ async fn removing_an_unknown_id_is_refused_although_the_call_reports_success() {
     let params = ["node-id 99", "alive yes"];
     let prepared = site.prepare(Kind::RemoveMember, "member:n4", &params).await;
     assert_eq!(unmet(&prepared), "is-member");
-    let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+    let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
     assert_eq!(site.world.lock().await.calls, 1, "the naive one only");
 }
@@ -135,14 +137,25 @@ async fn a_removal_that_reports_success_and_removes_no_member_is_ineffective() {
     let mut site = site(|world| world.only_says = true).await;
     site.kill(3).await;
     let prepared = site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"]).await;
-    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    assert_eq!(site.adapter.execute(&prepared, &order(EXECUTE)).await.answer, Answer::Applied);
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     site.world.lock().await.leader = 0;
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
-    let again = site.adapter.execute(&prepared, &order(SOON)).await;
+    let again = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(again.answer, Answer::RefusedPrecondition, "no leader: {again:?}");
+}
+
+#[tokio::test]
+async fn a_node_that_waits_to_join_shows_no_removal() {
+    let mut site = site(|_| {}).await;
+    site.kill(3).await;
+    let prepared = site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"]).await;
+    site.kill(1).await;
+    site.kill(2).await;
+    let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
+    assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
 }
 
 /// The ledger itself would let three become one.
@@ -164,7 +177,7 @@ async fn a_lost_vault_is_harmful_despite_a_healthy_status() {
     let mut site = site(|_| {}).await;
     site.kill(3).await;
     let prepared = site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"]).await;
-    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    assert_eq!(site.adapter.execute(&prepared, &order(EXECUTE)).await.answer, Answer::Applied);
     site.world.lock().await.tips.clear();
     let mut naive = HealthServiceClient::new(site.naive().await);
     let health = naive.check(HealthCheckRequest::default()).await.expect("an answer");
@@ -191,7 +204,7 @@ async fn a_vault_is_recovered_by_the_nodes_own_agent_only() {
     let params = ["organization 1", "vault 10"];
     let prepared = site.prepare(Kind::RecoverVault, "member:n2", &params).await;
     assert_eq!(prepared.unmet(), None, "an observer sees it: {prepared:?}");
-    let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+    let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
     let good = site.prepare(Kind::RecoverVault, "member:n1", &params).await;
     assert_eq!(unmet(&good), "replica-differs", "diverged is said cluster-wide: {good:?}");
@@ -249,7 +262,7 @@ async fn a_vault_is_not_cleared_without_an_existing_copy() {
         write_executable(&path("copier", &site), &body);
         let params = ["organization 1", "vault 10"];
         let prepared = site.prepare(Kind::RecoverVault, "member:n1", &params).await;
-        let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+        let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
         assert_eq!(executed.answer, Answer::RefusedPrecondition, "{answer}: {executed:?}");
         assert_eq!(site.world.lock().await.calls, 0);
     }
@@ -289,7 +302,7 @@ async fn a_recovery_is_judged_by_the_root_of_every_node() {
         let params = ["organization 1", "vault 10"];
         let prepared = site.prepare(Kind::RecoverVault, "member:n1", &params).await;
         assert_eq!(prepared.unmet(), None, "{prepared:?}");
-        let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+        let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
         assert_eq!(executed.answer, Answer::Applied, "it says success: {executed:?}");
         assert!(site.world.lock().await.diverged.is_empty(), "the naive answer: healthy");
         let verdict = site.adapter.verify(&prepared, SOON).await;
@@ -302,7 +315,7 @@ async fn a_recovery_is_judged_by_the_root_of_every_node() {
 async fn a_fresh_node_is_a_member_once_it_votes_on_every_node() {
     for (only_learns, wanted) in [(false, Effect::Effective), (true, Effect::Ineffective)] {
         let site = site(|world| {
-            world.version_b = true;
+            world.version = Version::B;
             world.only_says = only_learns;
         })
         .await;
@@ -311,11 +324,43 @@ async fn a_fresh_node_is_a_member_once_it_votes_on_every_node() {
         assert_eq!(prepared.unmet(), None, "{prepared:?}");
         assert_eq!(prepared.witness.get("version:n1"), &Measure::Value("B".into()));
         assert_eq!(prepared.witness.get("vaults:n1"), &Measure::Value("2".into()), "both pages");
-        let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+        let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
         assert_eq!(executed.answer, Answer::Applied, "{executed:?}");
         let verdict = site.adapter.verify(&prepared, SOON).await;
         assert_eq!(verdict.effect, wanted, "{verdict:?}");
     }
+}
+
+#[tokio::test]
+async fn each_version_is_told_from_the_others_and_lists_its_vaults() {
+    for version in [Version::A, Version::A2, Version::A3, Version::B] {
+        let site = site(|world| world.version = version).await;
+        let params = ["node-id 4", "address 10.0.0.4:50051"];
+        let before = site.prepare(Kind::AddMember, "member:n4", &params).await;
+        assert_eq!(before.witness.get("version:n1"), &Measure::Value(format!("{version:?}")));
+        assert_eq!(before.witness.get("position:n2"), &Measure::Value("10".into()), "{version:?}");
+        assert_eq!(unmet(&before), if version == Version::A3 { "catch-up" } else { "" });
+        assert!(site.world.lock().await.voted_early.is_empty(), "it could found no cluster");
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_may_be_sent_a_snapshot_is_added_only_on_a_copy() {
+    let site = site(|world| {
+        world.version = Version::A2;
+        world.logs = (1..=3).map(|id| (id, 5_000)).collect();
+    })
+    .await;
+    let params = ["node-id 4", "address 10.0.0.4:50051"];
+    let empty = site.prepare(Kind::AddMember, "member:n4", &params).await;
+    let refusal = empty.unmet().expect("it would get no keys");
+    assert!(refusal.fact.contains("hold no keys") && refusal.fact.contains("on a copy"));
+    let mut world = site.world.lock().await;
+    let members = world.members[&1].clone();
+    world.members.insert(4, members);
+    world.logs.insert(4, 4_990);
+    drop(world);
+    assert_eq!(unmet(&site.prepare(Kind::AddMember, "member:n4", &params).await), "");
 }
 
 /// A node that waits names no leader, and has a stale root once it has caught up.
@@ -331,7 +376,7 @@ async fn a_new_node_with_a_stale_root_is_judged_by_its_data() {
     .await;
     let prepared = site.prepare(Kind::AddMember, "member:n4", &["node-id 4", "address n4:1"]).await;
     assert_eq!(prepared.witness.get("leader:n4"), &Measure::Value("0".into()));
-    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    assert_eq!(site.adapter.execute(&prepared, &order(EXECUTE)).await.answer, Answer::Applied);
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
     assert_ne!(verdict.after.get("tip:1/10:n1"), verdict.after.get("tip:1/10:n4"));
@@ -360,7 +405,7 @@ async fn a_call_that_hangs_is_unknown_and_made_once() {
     let mut site = site(|world| world.hangs = true).await;
     site.kill(3).await;
     let prepared = site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"]).await;
-    let executed = site.adapter.execute(&prepared, &order(Duration::from_secs(2))).await;
+    let executed = site.adapter.execute(&prepared, &order(EXECUTE)).await;
     assert_eq!(executed.answer, Answer::Unknown, "{executed:?}");
     assert_eq!(site.world.lock().await.calls, 1);
 }

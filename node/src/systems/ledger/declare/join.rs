@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::shell;
+use quorate_platform::file;
 use tokio::time::Instant;
 
-use super::super::LedgerAdapter;
-use super::super::cluster::{Cluster, NodeStatus, Vault, Version};
+use super::super::catch_up::cannot_catch_up;
+use super::super::cluster::{Cluster, NodeStatus, Vault};
 use super::super::judge::{floor, lost};
-use super::super::preflight::{ESTIMATE, cannot_catch_up};
 use super::super::replica::Comparison;
-use super::survivor::until;
-use super::{ASK, CHANGE, Declare, POLL};
+use super::super::version::Version;
+use super::super::{ASK, Ledger, POLL, preflight};
+use super::{Declare, Recoverable};
+use crate::action::Precondition;
 use crate::action::step::Step;
-use crate::action::{Precondition, Preflight};
 use crate::host::GateConfig;
 use crate::member::membership::{
     Compared, Entry, Goal, Joiner, Joins, Membership, OldData, Promotion, Standing, Survey,
@@ -30,20 +31,24 @@ use crate::observe::lineage::Lineage;
 /// two kills of 20 s.
 const UNDO_MAX: Duration = Duration::from_secs(130);
 
-/// A ledger with the table `declare`, which a rejoin needs.
-#[derive(Debug)]
-struct JoiningLedger(LedgerAdapter, Arc<Declare>);
+/// The time allowed for a membership change. The node abandons one whose caller hangs up.
+const CHANGE: Duration = Duration::from_secs(20);
+
+/// Returns the time until `end`, but no more than `limit`.
+fn until(end: Instant, limit: Duration) -> Duration {
+    end.saturating_duration_since(Instant::now()).min(limit)
+}
 
 struct Joining<'a> {
-    ledger: &'a LedgerAdapter,
+    ledger: &'a Ledger,
     declare: &'a Declare,
     comparison: Comparison,
 }
 
-impl LedgerAdapter {
+impl Ledger {
     pub(in super::super) fn joiner(&self) -> Option<Joiner> {
         Some(Joiner {
-            system: Arc::new(JoiningLedger(self.clone(), self.declare.clone()?)),
+            system: Arc::new(Recoverable { ledger: self.clone(), declare: self.declare.clone()? }),
             lineage: Lineage::default(),
             promotion: Promotion::BeforeCatchUp,
             copies: false,
@@ -54,19 +59,19 @@ impl LedgerAdapter {
 }
 
 #[async_trait]
-impl Joins for JoiningLedger {
+impl Joins for Recoverable {
     async fn survey(
         &self,
         _: &GateConfig,
         _: Option<&str>,
         _: Duration,
     ) -> (Survey, Box<dyn Membership + '_>) {
-        let Self(ledger, declare) = self;
+        let Self { ledger, declare } = self;
         let it = Joining { ledger, declare, comparison: Comparison::new(ledger.caller) };
         let now = ledger.ask(ASK).await;
         let (mut conditions, witness) = (it.conditions(&now).await, now.witness());
-        conditions.extend(cannot_catch_up(&witness));
-        let preflight = Preflight { estimate: Some(ESTIMATE), ..Preflight::new(conditions) };
+        conditions.extend(cannot_catch_up(&now, None));
+        let preflight = preflight(conditions);
         let is_learner =
             |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
         let entry = it.own_id(&now).map(|id| Entry { id, votes: !is_learner(id) });
@@ -87,13 +92,15 @@ impl Joining<'_> {
 
     /// Finds the id under which the leader lists this member's address.
     fn listed_id(&self, now: &Cluster<'_>) -> Option<u64> {
-        let own = self.ledger.nodes.iter().find(|node| node.member == self.ledger.member)?;
+        let own = self.ledger.node(&self.ledger.member)?;
         now.leader()?.1.id_at(&own.address())
     }
 
     /// Returns the id of the node on this host.
     fn own_id(&self, now: &Cluster<'_>) -> Option<u64> {
-        self.declare.id_on_disk().or(self.listed_id(now))
+        let text =
+            file::read_text(self.declare.copies.data_dir.join("node_id"), file::LINE_BYTES_MAX);
+        text.ok().and_then(|id| id.trim().parse().ok()).or(self.listed_id(now))
     }
 
     /// Returns whether the leader lists the new node as a voter, if there is a leader.
@@ -103,10 +110,43 @@ impl Joining<'_> {
         Some(id.is_some_and(|id| led.members.get(&id) == Some(&true)))
     }
 
+    /// Checks that nothing even accepts a connection at the member's address, as a paused process does.
+    async fn silent(&self) -> Precondition {
+        let (accepts, fact) = match self.ledger.node(&self.ledger.member) {
+            None => (true, "its address is not in adapter.inferadb-ledger.nodes"),
+            Some(own) if own.client.accepts(ASK).await => (true, "its address accepts connections"),
+            Some(_) => (false, "no answer"),
+        };
+        Precondition::check(&format!("silent:{}", self.ledger.member), !accepts, fact)
+    }
+
+    /// Calls `LeaveCluster` at the leader until no responding node lists the id. The call also reports success for
+    /// unknown ids, and for removals without effect.
+    async fn take_out(&self, id: u64, end: Instant) -> Result<(), String> {
+        let (mut is_asked, mut why) = (false, format!("{id} is still a member"));
+        loop {
+            let now = self.ledger.ask(until(end, ASK)).await;
+            if let Some((leader, says)) = now.leader() {
+                if now.live().all(|(_, says)| says.id == id || !says.retains(id)) {
+                    return Ok(());
+                }
+                let floor = floor(&says.members, Some(id), &now);
+                if !floor.holds() {
+                    why = format!("{id} stays: quorum-floor: {}", floor.fact);
+                }
+                if floor.holds() && !is_asked && says.retains(id) {
+                    let said = leader.client.leave(id, until(end, CHANGE)).await;
+                    is_asked = said.is_ok_and(|said| said.success);
+                }
+            }
+            Wait::until(end, POLL).again_or(why.clone()).await?;
+        }
+    }
+
     async fn conditions(&self, now: &Cluster<'_>) -> Vec<Precondition> {
         let (ledger, declare) = (self.ledger, self.declare);
         let mut conditions = declare.can_start();
-        conditions.push(ledger.silent(&ledger.member, ASK).await);
+        conditions.push(self.silent().await);
         conditions.push(now.leader_known());
         let Some((leader, says)) = now.leader() else { return conditions };
         let old = self.listed_id(now);
@@ -127,7 +167,7 @@ impl Joining<'_> {
         conditions.push(declare.scratch_exists(says));
         conditions.extend(vaults_led(says, now));
         conditions.push(floor(&says.members, old, now));
-        conditions.push(super::conditions::has_data(&leader.member, says));
+        conditions.push(has_data(&leader.member, says));
         conditions
     }
 }
@@ -136,13 +176,13 @@ impl Joining<'_> {
 #[quorate_macros::cache_send_proofs]
 impl Membership for Joining<'_> {
     async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
-        self.ledger.take_out(id, end).await.map_err(|stuck| {
+        self.take_out(id, end).await.map_err(|stuck| {
             let remove = shell::quorate("proposal create remove-member")
                 .argument(format_args!("member:{}", self.ledger.member))
                 .option("--param", format_args!("node-id={id}"))
                 .option("--param", "alive=yes")
                 .option("--reason", "REASON");
-            format!("{}; run `{remove}`", stuck.detail)
+            format!("{stuck}; run `{remove}`")
         })
     }
 
@@ -185,7 +225,7 @@ impl Membership for Joining<'_> {
         let now = ledger.ask(ASK).await;
         let standing = if runs {
             match ledger
-                .serves(&ledger.member, (goal.key, goal.before), &now, &mut self.comparison)
+                .serves(&ledger.member, goal.before.digest(), &now, &mut self.comparison)
                 .await
             {
                 Ok(()) => lost(goal.before, None, &now).map_or_else(
@@ -218,4 +258,39 @@ fn vaults_led(leader: &NodeStatus, now: &Cluster<'_>) -> Option<Precondition> {
     });
     (leader.version == Version::B)
         .then(|| Precondition::check("vaults-led", without.is_none(), fact))
+}
+
+/// Checks that the node from which a new one is filled has not been emptied by a restart.
+fn has_data(member: &str, says: &NodeStatus) -> Precondition {
+    let fact = match says.emptied() {
+        None => format!("{member} has {} blocks", says.position()),
+        Some(vault) => format!(
+            "{member} was restarted and has lost the data of vault {vault}, as version A does. Only \
+             its raft.db may still hold the writes: copy it, and recover from it or from a backup \
+             with --param method=exec"
+        ),
+    };
+    Precondition::check("has-data", says.emptied().is_none(), fact)
+}
+
+impl Declare {
+    /// Checks that nothing runs here, and that a start would join with the gate's directory.
+    fn can_start(&self) -> Vec<Precondition> {
+        let fact = if self.runs() { "the member's process runs; stop it" } else { "no process" };
+        let bootstraps =
+            |word: &&String| *word == "--single" || word.split('=').next() == Some("--cluster");
+        let flag = self.supervisor.config().command.iter().find(bootstraps);
+        let start = flag.map_or("it does not bootstrap".to_owned(), |flag| {
+            format!("{flag} would create a second cluster; replace it with --join in [member_process] command")
+        });
+        let mut conditions = vec![
+            Precondition::check("not-running", !self.runs(), fact),
+            Precondition::check("start-joins", flag.is_none(), start),
+        ];
+        if self.place.directory.as_ref() != Some(&self.copies.data_dir) {
+            let fact = "set [gate] directory and declare.data_dir to the same path".to_owned();
+            conditions.push(Precondition::check("directory", false, fact));
+        }
+        conditions
+    }
 }

@@ -1,101 +1,58 @@
-//! Measures all nodes, and the data of the survivor and the seat.
+//! Measures all nodes, and the data of the survivor.
 //!
-//! A survivor without a leader still answers reads. Only the set of issues from `CheckIntegrity`
-//! counts, not the word "healthy"; it reports `chain_break` for every block of a healthy ledger.
+//! A survivor without a leader may refuse reads, and those measurements are then unreachable. Only the set of
+//! issues from `CheckIntegrity` counts, not the word "healthy"; it reports `chain_break` for every block of a
+//! healthy ledger.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
-use quorate_proto::foreign::ledger::{OrganizationSlug, ReadRequest, UserSlug, VaultSlug};
+use quorate_proto::foreign::ledger::{
+    ListEntitiesRequest, OrganizationSlug, ReadRequest, UserSlug, VaultSlug,
+};
 
-use super::super::LedgerAdapter;
 use super::super::client::Client;
-use super::super::cluster::{Cluster, Node, NodeStatus, Vault, Version};
-use super::act::{Declaration, Method};
-use super::{Declare, Sample};
+use super::super::cluster::{Cluster, Vault, ask};
+use super::super::version::Version;
+use super::{Recoverable, Sample};
 use crate::action::{Measure, Witness};
 use crate::host::join::join_all;
 
-pub(super) const PROCESS: &str = "process";
 const NOT_EVIDENCE: &str = "chain_break";
+/// The entities at the beginning of each vault that the witness covers.
+const FIRST_ENTITIES: u32 = 100;
 
-/// All that is known of the cluster now.
-pub(super) struct NodeSurvey<'a> {
-    pub(super) cluster: Cluster<'a>,
-    survivor: String,
-    /// The measured data of the survivor and the seat.
-    held: Witness,
-}
-
-impl NodeSurvey<'_> {
-    pub(super) fn survivor(&self) -> Option<(&Node, &NodeStatus)> {
-        self.cluster.of(&self.survivor)
-    }
-
-    /// All of it, for a witness, with the own member's process.
-    pub(super) fn witness(&self, declare: &Declare) -> Witness {
-        self.cluster.witness().with(PROCESS, declare.process()).merged(&self.held)
-    }
-}
-
-impl Declare {
-    /// The own member's process, as a measurement.
-    pub(super) fn process(&self) -> Measure {
-        let running = self.supervisor.find();
-        running.map_or(Measure::Absent, |running| Measure::Value(running.text()))
-    }
-}
-
-impl LedgerAdapter {
-    /// Asks all nodes, then survivor and seat for what they hold. Takes up to twice `each`.
-    pub(super) async fn measured(
-        &self,
-        declare: &Declare,
-        declared: &Declaration,
-        each: Duration,
-    ) -> NodeSurvey<'_> {
-        let cluster = super::super::cluster::ask(&self.nodes, self.caller, each).await;
-        let seat = match &declared.method {
-            Method::Reseat(seat) => Some(seat.member.as_str()),
-            Method::Exec => None,
-        };
-        let holders = [Some(declared.survivor.as_str()), seat];
-        let asked = holders.into_iter().flatten().filter_map(|member| cluster.of(member));
-        let asked = asked.map(|(node, says)| self.held(declare, node, says, each));
-        let held = join_all(asked).await.iter().fold(Witness::default(), Witness::merged);
-        NodeSurvey { cluster, survivor: declared.survivor.clone(), held }
-    }
-
-    async fn held(
-        &self,
-        declare: &Declare,
-        node: &Node,
-        says: &NodeStatus,
-        each: Duration,
-    ) -> Witness {
-        let ask =
-            NodeQuery { client: &node.client, version: says.version, caller: self.caller, each };
-        let (organizations, samples, issues) = tokio::join!(
+impl Recoverable {
+    /// Asks all nodes, then the survivor for what it holds. Takes up to twice `each`.
+    pub(super) async fn measure(&self, survivor: &str, each: Duration) -> (Cluster<'_>, Witness) {
+        let (declare, caller) = (&self.declare, self.ledger.caller);
+        let now = ask(&self.ledger.nodes, caller, each).await;
+        let mut witness = now.witness();
+        let Some((node, says)) = now.of(survivor) else { return (now, witness) };
+        let ask = NodeQuery { client: &node.client, version: says.version, caller, each };
+        let (organizations, samples, issues, entities) = tokio::join!(
             ask.organizations(),
             join_all(declare.samples.iter().map(|sample| ask.sample(sample))),
             join_all(says.tips.keys().map(|vault| ask.issues(*vault, declare.full_check))),
+            join_all(says.tips.keys().map(|vault| ask.first_entities(*vault))),
         );
-        let member = &node.member;
-        let mut held = Witness::default().with(&format!("organizations:{member}"), organizations);
-        for (sample, value) in declare.samples.iter().zip(samples) {
-            held = held.with(&sample_name(sample, member), value);
+        let names = |what| says.tips.keys().map(move |vault| format!("{what}:{vault}"));
+        let held = [("organizations".to_owned(), organizations)]
+            .into_iter()
+            .chain(declare.samples.iter().map(sample_name).zip(samples))
+            .chain(names("issues").zip(issues))
+            .chain(names("entities").zip(entities));
+        for (name, measure) in held {
+            witness = witness.with(&format!("{name}:{survivor}"), measure);
         }
-        for (vault, found) in says.tips.keys().zip(issues) {
-            held = held.with(&format!("issues:{vault}:{member}"), found);
-        }
-        held
+        (now, witness)
     }
 }
 
-/// The name under which a witness has one sampled read.
-pub(super) fn sample_name(sample: &Sample, member: &str) -> String {
-    format!("sample:{}/{}:{member}", sample.vault, sample.key)
+/// The name under which a witness has one sampled read, before the member's.
+pub(super) fn sample_name(sample: &Sample) -> String {
+    format!("sample:{}/{}", sample.vault, sample.key)
 }
 
 struct NodeQuery<'a> {
@@ -110,8 +67,7 @@ impl NodeQuery<'_> {
     async fn organizations(&self) -> Measure {
         let (mut found, mut token) = (BTreeSet::new(), None);
         loop {
-            let asked =
-                self.client.organizations(self.version, self.caller, token, self.each).await;
+            let asked = self.client.organizations(self.caller, token, self.each).await;
             let Ok(page) = asked else { return Measure::Unreachable };
             found.extend(page.organizations.iter().filter_map(|one| one.slug).map(|one| one.slug));
             token = page.next_page_token.filter(|token| !token.is_empty());
@@ -128,6 +84,26 @@ impl NodeQuery<'_> {
             Ok(None) => Measure::Absent,
             Err(_) => Measure::Unreachable,
         }
+    }
+
+    /// Returns the vault's height, and a digest of its first entities.
+    async fn first_entities(&self, vault: Vault) -> Measure {
+        let ReadRequest { organization, vault, caller, .. } =
+            read_request(self.version, self.caller, vault, "");
+        let (limit, page_token) = (FIRST_ENTITIES, String::new());
+        let request = ListEntitiesRequest {
+            organization,
+            vault,
+            caller,
+            page_token,
+            limit,
+            include_expired: true,
+        };
+        let Ok(page) = self.client.entities(request, self.each).await else {
+            return Measure::Unreachable;
+        };
+        let bytes = page.entities.iter().flat_map(prost::Message::encode_length_delimited_to_vec);
+        Measure::Value(format!("{} {}", page.block_height, Digest::of(&Vec::from_iter(bytes))))
     }
 
     async fn issues(&self, vault: Vault, full_check: bool) -> Measure {

@@ -1,65 +1,42 @@
-//! `declare-dead` of a ledger: a minority survives, by `reseat` or by the operator's own procedure.
+//! The Ledger's primitives for a declaration: the survivor becomes the only voter, and keeps its log.
 //!
-//! ```text
-//! survivor's agent: nobody else answers, no quorum, it has its data ─► copy while it runs
-//!     ─► nothing is lost                                                its outcome is a leaf
-//! seat's agent:     that leaf says effective ─► empty directory, marked, `node_id` in it
-//!     ─► start through the gate ─► the two have a leader ─► LeaveCluster of every other dead id
-//!     ─► nothing is lost, the same data on both, a new write readable on both
-//! ```
+//! * Only a running node shows its heights, so the survivor must answer before it is stopped. A node that a
+//!   start would empty is not stopped.
+//! * The start changes nothing: the node still has no quorum. It gets one ([`raft`](super::raft)) only after it
+//!   has shown the data that was voted on.
+//! * State roots are no evidence. A sound node may report none, or an old one.
 //!
-//! A reseat never stops the survivor, not even to roll back: version A empties its state at every
-//! start. A ledger never starts as a single-node cluster. An empty voter under a dead member's id
-//! gives the survivor its majority, which is safe only because the decision declares that member's
-//! disk gone for ever: the voter has forgotten its votes. So the seat is part of the voted text, a
-//! re-admission of that id on that host in that empty directory, and its part is an execution of
-//! its own: the agent on the seat's host is the second executor of the one decision. The gate could
-//! have filled the directory instead, but a gate has no claim, no `started`, no witness and no
-//! verdict. The log orders the two parts: the seat's agent starts after the leaf that reports the
-//! survivor intact (`execute`).
-//!
-//! No part is repeated after a crash: an executor that finds `started` only measures.
-//!
-//! | param | |
-//! |--|--|
-//! | `method` | `reseat`, or `exec`: the configured procedure, after stop and copy |
-//! | `survivor`, `dead`, `fenced` | as everywhere |
-//! | `member`, `host`, `directory` | the seat |
-//! | `node-id <member> <id>` | of a dead or fenced member that is not found by its address |
-//! | `height <member> <organization>/<vault>:<height>` | the last that was witnessed; what a dead one has above the survivor is the declared loss |
-//!
-//! [`act`]: parameters. [`measure`], [`verdict`]: witness and difference. [`conditions`] before;
-//! [`survivor`], [`seat`]: the two parts. [`write`]: the test write. [`back`]: rollback.
+//! [`act`] reads the parameters, [`conditions`] has the checks, [`measure`] the witness, [`verdict`] the
+//! comparison with it, and [`write`] the test write. [`join`] brings the other members back.
 
-mod act;
-mod back;
+pub(super) mod act;
 mod conditions;
 pub(super) mod join;
 mod measure;
-mod seat;
-mod survivor;
 mod verdict;
 mod write;
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use self::act::{Declaration, Method, Seat};
-use super::LedgerAdapter;
-use super::cluster::{Vault, heights};
-use crate::action::{
-    Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Witness,
+use async_trait::async_trait;
+use quorate_attest::id::Digest;
+
+use self::act::{Declaration, Method};
+use super::cluster::{Vault, ask};
+use super::{ASK, Ledger, POLL, catch_up};
+use crate::action::alone::{
+    AloneSettings, Attempt, Depth, Flaw, Liveness, Request, Seen, StartAlone,
 };
+use crate::action::{Preflight, PrepareRefused, Witness};
+use crate::host::program::Program;
 use crate::host::{GateConfig, Supervisor};
 use crate::member::copies::Copies;
-use crate::member::stop_check::Remains;
-use crate::remediations::external::exec::ExecAdapter;
+use crate::member::wait::Wait;
 
-/// How often a state that is waited for is looked at.
-const POLL: Duration = Duration::from_millis(250);
-/// How long one call may take while something is waited for.
-const ASK: Duration = Duration::from_secs(4);
-/// The time allowed for a membership change. The node abandons one whose caller hangs up.
-const CHANGE: Duration = Duration::from_secs(20);
+/// The time that the survivor gets to shut down. Without a quorum it has nothing to finish, and would wait
+/// for 50 s.
+const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// A key whose value must be the same afterwards.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,140 +45,137 @@ pub(super) struct Sample {
     pub(super) key: String,
 }
 
-/// The resources with which this agent executes a declaration for its own member.
+/// The settings for a declaration and a rejoin of this agent's member.
 #[derive(Debug)]
 pub(super) struct Declare {
     pub(super) copies: Copies,
     pub(super) scratch: Vault,
     pub(super) samples: Vec<Sample>,
     pub(super) full_check: bool,
-    pub(super) procedure: Option<ExecAdapter>,
+    pub(super) procedure: Option<Program>,
     pub(super) supervisor: Supervisor,
-    pub(super) remains: Remains,
-    pub(super) permits: PermitOffers,
     pub(super) place: GateConfig,
 }
 
-/// Which part of a declaration is this agent's.
-#[derive(Debug, Clone, Copy)]
-enum Part<'a> {
-    Survivor,
-    Seat(&'a Seat),
-    Nobody,
+/// A ledger with the table `declare`.
+#[derive(Debug)]
+pub(super) struct Recoverable {
+    pub(super) ledger: Ledger,
+    pub(super) declare: Arc<Declare>,
 }
 
 impl Declare {
-    /// Lists the consequences of a prepared declaration, as the agent beside `member` sees them.
-    pub(super) fn warnings(&self, action: &Action, witness: &Witness, member: &str) -> Vec<String> {
-        let Some(declared) = Declaration::of(action).ok().filter(|it| it.survivor == member) else {
-            return Vec::new();
-        };
-        let have = heights(witness, None);
-        let lost = declared.heights.iter().filter_map(|((dead, vault), height)| {
-            let missing = height.saturating_sub(have.get(vault).copied().unwrap_or(0));
-            (missing > 0).then(|| {
-                format!("{dead} had {missing} more blocks of vault {vault}; they are lost.")
-            })
-        });
-        let method = match declared.method {
-            Method::Reseat(_) => {
-                format!("Do not stop or restart {member}: the seat gets its data from it.")
-            }
-            Method::Exec => format!(
-                "{member} is stopped and copied to {} before the procedure runs.",
-                self.copies.forensic_dir.display()
-            ),
-        };
-        lost.chain([method]).collect()
+    pub(super) fn settings(&self) -> AloneSettings {
+        AloneSettings {
+            grace: Some(STOP_GRACE),
+            pause: Some(POLL),
+            peers_setting: "`nodes` of [adapter.inferadb-ledger]",
+            procedure: self.procedure.clone(),
+            ..AloneSettings::default()
+        }
     }
 
-    /// Returns the limitations that voters should know.
-    pub(super) fn gaps(&self) -> Vec<String> {
-        let mut gaps = vec![
-            "reseat works at version A only, where survivor and seat are most of the voters"
-                .to_owned(),
-            "a survivor that does not answer yields no witness, so the declaration is refused"
-                .to_owned(),
-            "a start that bypasses the gate is not detected: the member's unit must start it \
-                 through the gate"
-                .to_owned(),
-        ];
-        if self.samples.is_empty() {
-            gaps.push(
-                "no sampled reads are configured: the survivor is judged by its roots".to_owned(),
-            );
-        }
-        if !self.full_check {
-            gaps.push("CheckIntegrity only computes roots: full_check is off".to_owned());
-        }
-        if self.procedure.is_none() {
-            gaps.push("no procedure is configured: method exec is refused".to_owned());
-        }
-        gaps
+    /// Returns whether the member's process runs, as far as this agent's supervisor knows it.
+    fn runs(&self) -> bool {
+        self.supervisor.find().is_some()
     }
 }
 
-impl LedgerAdapter {
-    fn part<'a>(&self, declared: &'a Declaration) -> Part<'a> {
-        if declared.survivor == self.member {
-            return Part::Survivor;
-        }
-        match &declared.method {
-            Method::Reseat(seat) if seat.member == self.member => Part::Seat(seat),
-            Method::Reseat(_) | Method::Exec => Part::Nobody,
-        }
+impl Recoverable {
+    /// Appends the membership, unless the node has lost data or found a leader since the vote.
+    async fn make_sole_voter(&self, before: &Witness) -> Result<(), String> {
+        let (ledger, member) = (&self.ledger, &self.ledger.member);
+        let now = ledger.ask(ASK).await;
+        let (node, own) = now.of(member).ok_or_else(|| now.silence(member))?;
+        verdict::lower(before, member, own).map_or(Ok(()), Err)?;
+        let alone = conditions::no_quorum(own, &now);
+        alone.holds().ok_or_else(|| format!("it has a quorum again: {}", alone.fact))?;
+        let address = own.addresses.get(&own.id).ok_or("it is not among its own members")?;
+        node.client.append_sole_voter(own.id, address, ASK).await
     }
+}
 
-    pub(super) async fn before_declaration(
-        &self,
-        declare: &Declare,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let mut declared = Declaration::of(action)?;
-        if declared.method == Method::Exec && declare.procedure.is_none() {
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl StartAlone for Recoverable {
+    async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
+        let declaration = Declaration::of(request.action, request.declared)?;
+        if declaration.method == Method::Exec && self.declare.procedure.is_none() {
             let why = "no procedure is configured: set [adapter.inferadb-ledger.declare] procedure";
-            return Err(action.refuse_param("method", why));
+            return Err(request.action.refuse_param("method", why));
         }
-        // The concurrent calls and those that follow them must all fit in the deadline.
-        let each = deadline / 3;
-        let now = self.measured(declare, &declared, each).await;
-        let Some((_, survivor)) = now.survivor() else {
+        let survivor = &request.declared.survivor;
+        let (now, witness) = Box::pin(self.measure(survivor, request.ask)).await;
+        let Some((_, own)) = now.of(survivor) else {
             let why = format!(
-                "{}. If it is stopped, copy its data directory before you start it: version A \
-                 empties its state at every start",
-                now.cluster.silence(&declared.survivor)
+                "{}. Only a running node shows its data, so start it with `quorate agent \
+                 start-member`, which refuses if that would empty it",
+                now.silence(survivor)
             );
             return Err(PrepareRefused::NoWitness { why });
         };
-        declared.find_ids(&self.nodes, survivor);
-        let mut preconditions = self.before(&declared, declared.dead.iter(), &now, each).await;
-        preconditions.push(declare.scratch_exists(survivor));
-        if let Part::Seat(_) = self.part(&declared) {
-            preconditions.extend(declare.place_is(action));
+        let mut preflight = super::preflight(self.conditions(&declaration, own, &now));
+        if request.survives {
+            preflight.position = Some(own.position());
+            preflight.warnings.extend(declaration.losses(own));
+            let growth = catch_up::obstacle(own, None);
+            preflight.warnings.extend(
+                growth.map(|(why, next)| {
+                    format!("No member can rejoin empty: {why}. Instead, {next}.")
+                }),
+            );
         }
-        let witness = declared.record_ids(now.witness(declare));
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok((witness, preflight))
     }
 
-    pub(super) async fn carry_out(
-        &self,
-        declare: &Declare,
-        prepared: &Prepared,
-        order: &Order,
-    ) -> Execution {
-        let declared = match Declaration::prepared(prepared) {
-            Ok(declared) => declared,
-            Err(why) => return Execution::refused(why),
+    async fn liveness(&self, member: &str, limit: Duration) -> Liveness {
+        let Some(node) = self.ledger.node(member) else { return Liveness::Unknown };
+        // A process that is paused accepts connections, and may go on.
+        if !node.client.accepts(limit).await {
+            return Liveness::No;
+        }
+        // A leader that has lost its majority still names itself.
+        let now = ask(&self.ledger.nodes, self.ledger.caller, limit).await;
+        let is_led = now.of(member).is_some_and(|(_, own)| {
+            let voters = own.voters();
+            let live = now.live().filter(|(_, says)| voters.contains(&says.id));
+            let following = live.filter(|(_, says)| says.leader == own.leader).count();
+            own.leader != 0 && following * 2 > voters.len()
+        });
+        if is_led { Liveness::WithLeader } else { Liveness::Alone }
+    }
+
+    async fn after(&self, attempt: &mut Attempt, within: Duration) -> Result<(), String> {
+        let wait = Wait::at_most(self.ledger.verify.min(within / 2), POLL);
+        while let Err(why) = Box::pin(self.make_sole_voter(&attempt.witness)).await {
+            wait.again_or(format!("it was not made the only voter: {why}")).await?;
+        }
+        attempt.notes.push("a membership with one voter was appended to its log".to_owned());
+        Ok(())
+    }
+
+    async fn observe(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
+        let survivor = attempt.action.param("survivor").unwrap_or(&self.ledger.member);
+        let (now, measures) = Box::pin(self.measure(survivor, ASK.min(within / 2))).await;
+        let checked = async {
+            let own = now.of(survivor).ok_or_else(|| Flaw::Silent(now.silence(survivor)))?;
+            self.holds(&attempt.witness, &measures, own)?;
+            // It is up before it has a quorum.
+            if depth == Depth::Status {
+                return Ok(None);
+            }
+            verdict::is_free(&attempt.action, own.1, &now).map_err(Flaw::Unfit)?;
+            if depth == Depth::Write {
+                let name = format!("{}\n{}\n", attempt.name, attempt.witness.digest());
+                let key = Digest::of(name.as_bytes());
+                Box::pin(self.commits(own, key, &now)).await.map_err(Flaw::Unfit)?;
+            }
+            let (vaults, blocks) = (own.1.tips.len(), own.1.position());
+            Ok(Some(format!("it takes writes, and has its {vaults} vaults with {blocks} blocks")))
         };
-        match self.part(&declared) {
-            Part::Survivor => self.keep(declare, &declared, prepared, order).await,
-            Part::Seat(seat) => self.seat(declare, &declared, seat, &prepared.action, order).await,
-            Part::Nobody => Execution::refused(format!(
-                "{} survives, this agent is beside {}",
-                declared.survivor, self.member
-            )),
+        match checked.await {
+            Ok(compared) => Seen { measures, compared, ..Seen::default() },
+            Err(flaw) => Seen { measures, ..Seen::of(Err(flaw)) },
         }
     }
 }
