@@ -16,6 +16,9 @@ use crate::host::join::join_all;
 use crate::host::patience;
 use crate::member::text::list;
 
+/// The vaults about which a node is asked at once. By default it refuses more than 100 open calls.
+const AT_ONCE: usize = 8;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[display("{organization}/{slug}")]
 pub(super) struct Vault {
@@ -133,10 +136,12 @@ impl Node {
 
     async fn says(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let mut says = self.tips(caller, deadline).await?;
-        for vault in says.tips.keys() {
-            let health = self.client.health(*vault, deadline).await?;
-            if health.details.get("health_status").is_some_and(|status| status == "diverged") {
-                says.diverged.insert(*vault);
+        for some in Vec::from_iter(says.tips.keys().copied()).chunks(AT_ONCE) {
+            let answers = join_all(some.iter().map(|vault| self.client.health(*vault, deadline)));
+            for (vault, health) in some.iter().zip(answers.await) {
+                if health?.details.get("health_status").is_some_and(|it| it == "diverged") {
+                    says.diverged.insert(*vault);
+                }
             }
         }
         Ok(says)
@@ -184,8 +189,12 @@ impl Node {
         let members = cluster.members.iter().map(|one| (one.node_id, one.role == voter)).collect();
         let addresses = cluster.members.into_iter().map(|one| (one.node_id, one.address)).collect();
         let mut tips = BTreeMap::new();
-        for vault in self.vaults(caller, deadline).await? {
-            tips.insert(vault, self.tip(vault, (version, caller), deadline).await?);
+        for some in self.vaults(caller, deadline).await?.chunks(AT_ONCE) {
+            let answers =
+                join_all(some.iter().map(|it| self.tip(*it, (version, caller), deadline)));
+            for (vault, tip) in some.iter().zip(answers.await) {
+                tips.insert(*vault, tip?);
+            }
         }
         let emptied = match version {
             Version::A => self.find_emptied(&tips, deadline).await,

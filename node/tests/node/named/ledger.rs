@@ -18,7 +18,7 @@ use quorate_proto::foreign::ledger::write_service_server::{WriteService, WriteSe
 use quorate_proto::foreign::ledger::*;
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
-use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
 /// Organisation and vault.
@@ -114,7 +114,7 @@ pub(crate) fn serve_on(
         .add_service(WriteServiceServer::new(node.clone()))
         .add_service(HealthServiceServer::new(node));
     let closer = quorate_harness::ports::Closer::new(&listener);
-    let serving = router.serve_with_incoming(TcpListenerStream::new(listener));
+    let serving = router.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
     tokio::spawn(async move {
         let _closer = closer;
         serving.await.expect("served")
