@@ -17,26 +17,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_member::host::{GateConfig, ProcessConfig, Supervisor};
+pub use quorate_member::probe::ProbeConfig;
+use quorate_member::probe::{Fence, ProbeAddressInvalid};
+use quorate_member::site::Site;
+use quorate_member::stop_check::Remains;
+use quorate_member::table::AdapterConfigError;
 use quorate_platform::settings;
+use quorate_systems as systems;
 use serde::Deserialize;
 use thiserror::Error;
-
-use crate::action::Permits;
-use crate::adapters::{Adapters, EvidenceCheck};
-use crate::host::{GateConfig, ProcessConfig, Supervisor};
-use crate::member::site::Site;
-use crate::member::stop_check::Remains;
-use crate::probe::{Fence, ProbeAddressInvalid};
-use crate::remediations::ban::evidence::EvidenceTable;
-use crate::remediations::restart::adapter::RestartAdapter;
-use crate::remediations::table::AdapterConfigError;
-use crate::{adapters, systems};
 
 pub use self::member::MemberService;
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
 pub(crate) use self::signals::{DrillConfig, SignalsConfig};
-pub use crate::probe::ProbeConfig;
+use crate::action::Permits;
+use crate::adapters;
+use crate::adapters::{Adapters, EvidenceCheck};
+use crate::remediations::ban::evidence::EvidenceTable;
+use crate::remediations::restart::adapter::RestartAdapter;
 
 /// An invalid configuration.
 #[derive(Debug, Error)]
@@ -79,7 +79,7 @@ pub enum ConfigError {
         /// The table that contains it.
         table: String,
         /// The key, the cause and the next step.
-        source: crate::transport::AccessInvalid,
+        source: quorate_member::transport::AccessInvalid,
     },
 }
 
@@ -235,7 +235,7 @@ impl Config {
     /// # Errors
     /// [`AdapterConfigError`] for the first invalid table; never for a loaded configuration.
     pub fn adapters(&self, permits: &Permits) -> Result<Adapters, AdapterConfigError> {
-        let site = self.site(permits);
+        let site = self.site();
         let Site { member, file, process, gate, .. } = site;
         if let Some(ProcessConfig { start_ms, stable_ms, .. }) = process
             && !site.covers(*start_ms, *stable_ms)
@@ -247,7 +247,8 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
+        let adapters =
+            adapters::build(&site, &self.adapter, permits)?.with_gate(member.as_str(), gate);
         let adapters = match site.supervisor() {
             Some(it) => {
                 let probe = self.probe.own.clone();
@@ -263,16 +264,16 @@ impl Config {
     /// Returns the supervisor of the member's process, if this agent runs it.
     #[must_use]
     pub fn supervisor(&self) -> Option<Supervisor> {
-        self.site(&Permits::default()).supervisor()
+        self.site().supervisor()
     }
 
     /// Returns what must be gone before this agent's member counts as stopped.
     pub(crate) fn remains(&self) -> Remains {
-        Remains::of(&self.site(&Permits::default()), &self.adapter)
+        Remains::of(&self.site(), &self.adapter)
     }
 
     /// Returns the settings that adapters may use besides their own tables.
-    pub(crate) fn site<'a>(&'a self, permits: &'a Permits) -> Site<'a> {
+    pub(crate) fn site(&self) -> Site<'_> {
         Site {
             cluster: &self.cluster,
             member: &self.member,
@@ -281,7 +282,6 @@ impl Config {
             process: self.member_process.as_ref(),
             verify: self.verify,
             gate: &self.gate,
-            permits,
             data_dir: &self.data_dir,
             execute: self.execute,
             charter: Some(&self.charter),

@@ -5,13 +5,10 @@
 //! coordinators have confirmed its claim. Its journal is durable before each step. It reports the
 //! effect that it measured against a witness taken before the action.
 //!
-//! Each module imports only from those before it:
+//! It stands on `quorate-member` and `quorate-systems`. Each module imports only from those before it:
 //!
-//! * [`host`]: the clock, the member's process and data directory.
-//! * [`transport`]: connections to members, with TLS and credentials.
-//! * [`probe`]: health checks and failure detection.
-//! * [`action`]: the adapter trait, plans and witnesses.
-//! * `member`: the member's service manager, programs, disks and copies.
+//! * [`state`]: the files that the agent shares with its gate.
+//! * [`action`]: the adapter trait, orders, permissions and plans.
 //! * [`playbook`]: which remediations answer an incident, in which order.
 //! * [`journal`]: the durable record of accepted, started and finished orders.
 //! * [`log`]: requests to the coordinators, and verification of their log.
@@ -20,8 +17,6 @@
 //! * `observe`: the state that the agent's tasks and adapters share.
 //! * `legacy`: the readers of what earlier releases have stored.
 //! * `remediations`: restarts, bans, failovers and the rest, for any system.
-//! * [`profile`]: what the rest may know about a guarded system.
-//! * [`systems`]: one module for each guarded system, with its profile.
 //! * [`adapters`]: the registry, which builds an agent's adapters from its configuration.
 //! * [`config`]: the configuration file.
 //! * `signal`: measurements for triggers, closing checks and running decisions.
@@ -45,21 +40,16 @@ pub mod control;
 pub mod drill;
 pub mod execute;
 pub mod gate;
-pub mod host;
 pub mod journal;
 mod legacy;
 pub mod log;
-mod member;
 mod observe;
 pub mod playbook;
-pub mod probe;
-pub mod profile;
 mod reading;
 mod remediations;
 mod signal;
-pub mod systems;
+pub mod state;
 mod telemetry;
-pub mod transport;
 pub mod voter;
 
 pub use app::{Agent, AgentError, Running};

@@ -31,7 +31,28 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-store",
         ],
     ),
-    ("quorate-node", &["quorate-attest", "quorate-macros", "quorate-platform", "quorate-proto"]),
+    ("quorate-member", &["quorate-attest", "quorate-platform", "quorate-proto"]),
+    (
+        "quorate-systems",
+        &[
+            "quorate-attest",
+            "quorate-macros",
+            "quorate-member",
+            "quorate-platform",
+            "quorate-proto",
+        ],
+    ),
+    (
+        "quorate-node",
+        &[
+            "quorate-attest",
+            "quorate-macros",
+            "quorate-member",
+            "quorate-platform",
+            "quorate-proto",
+            "quorate-systems",
+        ],
+    ),
     (
         "quorate-ops",
         &[
@@ -39,14 +60,24 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-client",
             "quorate-coordinator",
             "quorate-core",
+            "quorate-member",
             "quorate-node",
             "quorate-platform",
             "quorate-proto",
+            "quorate-systems",
         ],
     ),
     (
         "quorate-lab",
-        &["quorate-attest", "quorate-node", "quorate-ops", "quorate-platform", "quorate-proto"],
+        &[
+            "quorate-attest",
+            "quorate-member",
+            "quorate-node",
+            "quorate-ops",
+            "quorate-platform",
+            "quorate-proto",
+            "quorate-systems",
+        ],
     ),
     (
         "quorate",
@@ -55,10 +86,12 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-client",
             "quorate-coordinator",
             "quorate-lab",
+            "quorate-member",
             "quorate-node",
             "quorate-ops",
             "quorate-platform",
             "quorate-proto",
+            "quorate-systems",
         ],
     ),
 ];
@@ -107,8 +140,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action member playbook journal log consent reading observe legacy remediations profile systems \
-         adapters config telemetry signal drill gate voter execute app",
+        "state action playbook journal log consent reading observe legacy remediations adapters config telemetry \
+         signal drill gate voter execute control app",
     ),
     (
         "proto/client/src",
@@ -122,7 +155,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
 ];
 
-/// The module of each system in `node/src/systems`, and the names that only it may use.
+/// The module of each system in `node/systems/src`, and the names that only it may use.
 const SYSTEMS: &[(&str, &str)] = &[
     ("bitcoin", "bitcoin setban"),
     ("cometbft", "cometbft"),
@@ -139,20 +172,20 @@ const SYSTEMS: &[(&str, &str)] = &[
 /// The other places that may name a system.
 const MAY_NAME_A_SYSTEM: &[&str] = &[
     // The list of profiles.
-    "node/src/systems/mod.rs",
+    "node/systems/src/lib.rs",
     // Wire protocols, which a member of any cluster may speak, and their URL schemes.
-    "node/src/probe/",
-    "node/src/transport/access.rs",
+    "node/member/src/probe/",
+    "node/member/src/transport/access.rs",
     "proto/src/foreign.rs",
     // The formats of `[evidence]`, which do not depend on the cluster's adapter.
     "node/src/adapters/evidence.rs",
     "node/src/remediations/ban/evidence/mod.rs",
     // Deployments of released versions have no setting for the signal that stops their member.
-    "node/src/host/supervisor/postmaster.rs",
+    "node/member/src/host/supervisor/postmaster.rs",
     // An error's advice, from a layer below the profiles.
     "node/src/remediations/failover/isolate.rs",
     // nostream reports the state of the Redis that it depends on.
-    "node/src/systems/nostr/nostream.rs",
+    "node/systems/src/nostr/nostream.rs",
     // The flags of `init`, and the file names of the shipped playbooks.
     "cli/src/command/init/system.rs",
     "cli/ops/src/files/playbook.rs",
@@ -417,7 +450,7 @@ fn the_hosts_of_a_lab_know_nothing_of_its_histories() {
 
 #[test]
 fn no_system_imports_another() {
-    let (folder, mut found) = (root().join("node/src/systems"), Vec::new());
+    let (folder, mut found) = (root().join("node/systems/src"), Vec::new());
     sources(&folder, &mut found);
     for path in found {
         let file = path.strip_prefix(&folder).expect("inside").to_string_lossy();
@@ -427,12 +460,11 @@ fn no_system_imports_another() {
         if module == ["directory"] {
             continue;
         }
-        let is_listed = module[0] == "mod" || SYSTEMS.iter().any(|(name, _)| *name == module[0]);
+        let is_listed = module[0] == "lib" || SYSTEMS.iter().any(|(name, _)| *name == module[0]);
         assert!(is_listed, "add `{}` to SYSTEMS", module[0]);
-        // Paths are read as if `systems` were the crate.
         let text = std::fs::read_to_string(&path).expect("source");
-        let text = text.replace("crate::systems::", "\0").replace("crate::", "");
-        let mut names = names_from_the_root(&text.replace('\0', "crate::"), module.len());
+        let mut names = names_from_the_root(&text, module.len());
+        names.remove("directory");
         names.remove(module[0]);
         assert!(names.is_empty(), "systems/{file} imports {names:?}");
     }
@@ -470,7 +502,7 @@ fn a_system_is_named_only_in_its_own_module() {
         let parts = first.chain(parts.map(|it| it.split_once("\")]").map_or(it, |(_, rest)| rest)));
         let lines = parts.flat_map(str::lines).filter(|line| !line.trim_start().starts_with("//"));
         let code = lines.collect::<Vec<_>>().join("\n");
-        let own = file.strip_prefix("node/src/systems/").and_then(|it| it.split(['/', '.']).next());
+        let own = file.strip_prefix("node/systems/src/").and_then(|it| it.split(['/', '.']).next());
         let others = SYSTEMS.iter().filter(|(module, _)| Some(*module) != own);
         let names = others.flat_map(|(_, names)| names.split(' '));
         wrong.extend(names.filter(|it| has_name(&code, it)).map(|it| format!("{file} names {it}")));
@@ -510,7 +542,9 @@ fn files_are_read_only_through_the_bounded_helper() {
         "cli/ops/src",
         "coordinator/src",
         "coordinator/store/src",
+        "node/member/src",
         "node/src",
+        "node/systems/src",
         "proto/client/src",
         "proto/platform/src",
         "proto/src",

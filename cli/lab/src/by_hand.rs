@@ -6,8 +6,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::system_file::StartOccasion;
 use quorate_proto::shell;
+use quorate_systems::system_file::StartOccasion;
 use toml::Value;
 
 use super::deploy::{MEMBER_LOG, on_each};

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::profile::{ChainRecipe, PeerFault, TestNode};
+use quorate_member::profile::{ChainRecipe, PeerFault, TestNode};
 use quorate_proto::shell;
 use serde_json::Value;
 

@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
-use quorate_node::profile::HostPort;
-use quorate_node::systems::system_file::{Script, Values};
+use quorate_member::profile::HostPort;
 use quorate_ops::clock::now_ms;
+use quorate_systems::system_file::{Script, Values};
 use tokio::sync::Mutex;
 
 use super::changes::{self, Change};

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_node::profile::SETUP_FILE;
-use quorate_node::systems::system_file::TestEvent;
+use quorate_member::profile::SETUP_FILE;
 use quorate_proto::shell;
+use quorate_systems::system_file::TestEvent;
 
 use super::hosts::PATIENCE;
 use super::subject::Step;

@@ -41,8 +41,8 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::system_file::TestEvent;
 use quorate_ops::failure::{Failure, LocalReason};
+use quorate_systems::system_file::TestEvent;
 use tokio::sync::Mutex;
 
 pub(crate) use self::chain::{Sentries, Topology, VALIDATORS, WireFault};

@@ -7,7 +7,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use quorate_node::host::cause_lines;
+use quorate_member::host::cause_lines;
 use rustix::fs::OFlags;
 use uuid::Uuid;
 

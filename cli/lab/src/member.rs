@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_node::host::process_marker;
+use quorate_member::host::process_marker;
 use quorate_platform::file;
 use quorate_platform::proc::{self, Stat};
 use quorate_proto::shell;

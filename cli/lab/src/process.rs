@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use quorate_node::host::cause_lines;
+use quorate_member::host::cause_lines;
 use quorate_platform::file;
 use quorate_platform::proc;
 use rustix::fs::{MemfdFlags, OFlags, memfd_create};

@@ -19,10 +19,10 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use quorate_member::host::cause_lines;
 use quorate_node::app::rehearsal::{Kept, STEP_VARIABLE, SandboxPlan, Step};
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
-use quorate_node::host::cause_lines;
 use rustix::fs::{FlockOperation, flock};
 use serde::de::DeserializeOwned;
 

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use quorate_node::profile::{ChainRecipe, Profile, TestRecipe};
-use quorate_node::systems;
-use quorate_node::systems::system_file::{Script, SystemFile, TestCommands, TestEvent, Values};
+use quorate_member::profile::{ChainRecipe, Profile, TestRecipe};
 use quorate_ops::failure::Failure;
+use quorate_systems as systems;
+use quorate_systems::system_file::{Script, SystemFile, TestCommands, TestEvent, Values};
 
 use super::tryout::Tryout;
 use super::view::TEMPORARY;

@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::system_file::{Expected, FileCommand, SystemFile};
 use quorate_proto::shell;
+use quorate_systems::system_file::{Expected, FileCommand, SystemFile};
 
 use super::deploy::on_each;
 use super::subject::Step;

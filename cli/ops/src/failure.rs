@@ -11,7 +11,7 @@ use std::fmt::Display;
 use std::path::Path;
 
 use quorate_attest::redact;
-use quorate_node::profile::FlagError;
+use quorate_member::profile::FlagError;
 use quorate_proto::error_code::ErrorCode;
 pub use quorate_proto::inspection::causes as chain;
 use serde::Serialize;

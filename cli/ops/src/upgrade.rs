@@ -149,7 +149,7 @@ pub fn check_ready(lagging: &[Lagging], lost: &[String]) -> Result<(), Failure> 
 pub fn draft(old: &Charter, lost: &[Lagging], lossy: &[ClusterId]) -> Result<Charter, Failure> {
     let mut next = amendment::next(old)?;
     next.set_version(Version::LATEST);
-    next.set_independent(quorate_node::systems::is_independent);
+    next.set_independent(quorate_systems::is_independent);
     for cluster in lossy {
         if old.cluster(cluster).is_none() {
             return Err(Failure::usage(format!("the charter has no cluster {cluster}"))

@@ -152,7 +152,7 @@ pub(crate) struct ListArgs {
 }
 
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
-    quorate_node::host::enable_member_parents();
+    quorate_member::host::enable_member_parents();
     match verb {
         Verb::Run(args) if args.check => service::check::agent(&args.config, env.printer),
         Verb::Run(args) => service::agent(&args.config, args.log_format, service::Purpose::Real),
@@ -174,7 +174,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
 
 /// Only the exit code reaches the agent, which takes any failure for a failed start.
 async fn member_parent() -> CommandResult {
-    match quorate_node::host::run_member_parent().await {
+    match quorate_member::host::run_member_parent().await {
         Ok(true) => Ok(Exit::Ok),
         Ok(false) => Err(Failure::local(LocalReason::ServerFailed, "the member has ended")),
         Err(why) => Err(Failure::usage(format!("no member was started: {why}"))

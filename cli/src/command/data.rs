@@ -6,15 +6,15 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::shell;
+use quorate_member::host::clock::Clock;
 use quorate_node::action::Permits;
 use quorate_node::adapters::data::{Backup, BackupError, Backups, Progress};
 use quorate_node::config::Config;
 use quorate_node::gate::Gate;
-use quorate_node::host::clock::Clock;
-use quorate_node::systems;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::error_code::ErrorCode;
+use quorate_systems as systems;
 use serde::Serialize;
 
 use crate::env::Env;

@@ -8,13 +8,13 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::shell;
-use quorate_node::systems;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_ops::{files, signing};
 use quorate_platform::file;
 use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
 use quorate_proto::pb::v1::{SubmitEvidenceRequest, View};
+use quorate_systems as systems;
 
 use super::{decision, proposal};
 use crate::args::Wait;

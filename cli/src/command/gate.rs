@@ -12,21 +12,22 @@ use clap::Args;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
 use quorate_node::config::Config;
 use quorate_node::gate::{
     Allowed, Gate, Marks, Means, Refusal, Start, alone_launch, check_not_alone,
     check_unchanged_start, join_only,
 };
-use quorate_node::host::clock::Clock;
-use quorate_node::host::hold::Hold;
-use quorate_node::host::launch::Launch;
-use quorate_node::systems;
-use quorate_node::systems::system_file::{FileStart, StartRefused};
+use quorate_node::state::hold::Hold;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::boot_wait::WaitStatus;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::START_AGENT;
+use quorate_systems as systems;
+use quorate_systems::directory::check_data_directory;
+use quorate_systems::system_file::{FileStart, StartRefused};
 use serde::Serialize;
 
 use super::{hosts, permit};
@@ -226,7 +227,7 @@ fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> Comm
 /// that no permission is spent on such a start.
 fn check_directory(config: &Config, launch: &Launch) -> Result<(), Failure> {
     let Some(own) = &config.gate.directory else { return Ok(()) };
-    launch.check_data_directory(own).map_err(|other| {
+    check_data_directory(&launch, own).map_err(|other| {
         Failure::local(LocalReason::GateClosed, chain(&other))
             .with("why", "directory")
             .with("cluster", &config.cluster)

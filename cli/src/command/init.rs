@@ -10,8 +10,6 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::id::NetworkName;
-use quorate_node::systems;
-use quorate_node::systems::system_file::SystemFile;
 use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
     Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
@@ -21,6 +19,8 @@ use quorate_ops::deployment::{
 use quorate_ops::failure::Failure;
 use quorate_ops::tls;
 use quorate_proto::shell;
+use quorate_systems as systems;
+use quorate_systems::system_file::SystemFile;
 use serde::Serialize;
 
 use self::cluster::ClusterArgs;

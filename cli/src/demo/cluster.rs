@@ -8,8 +8,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_member::host::process_marker;
 use quorate_node::config::Config;
-use quorate_node::host::process_marker;
 use quorate_ops::deployment as layout;
 use quorate_ops::deployment::Deployment;
 use quorate_ops::failure::{Failure, LocalReason};

@@ -3,15 +3,9 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::proposal::{TTL_PARAM, Target};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
+use quorate_member::primitive::failover::{GATE_PARAM, LOST_PARAM};
 
-use super::Action;
-
-/// `param gate closed`: the member stays out of service until an `unisolate-member`.
-pub(crate) const GATE_PARAM: &str = "gate";
-/// `param lost <member>,…`: the members that an `activate-region` fences.
-pub(crate) const LOST_PARAM: &str = "lost";
-/// `param to <member>`: the standby to promote.
-pub(crate) const TO_PARAM: &str = "to";
 /// `param attest <how>`: two operators vouch that the member is powered off.
 pub(crate) const ATTEST_PARAM: &str = "attest";
 

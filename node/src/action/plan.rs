@@ -3,8 +3,7 @@
 use quorate_attest::id::AdapterName;
 pub use quorate_attest::plan::{Plan, PlanDiffers, plan};
 pub(crate) use quorate_attest::plan::{ROLLBACK_PARAM, check, undo_of};
-
-use super::Action;
+use quorate_member::primitive::Action;
 
 /// Computes the plan of `action`.
 #[must_use]

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId, Word};
+use quorate_member::host::program::Program;
+use quorate_member::transport::AccessInvalid;
+use quorate_systems::{cometbft, neo};
 
-use crate::host::program::Program;
 use crate::remediations::ban::evidence::chain::Chain;
 use crate::remediations::ban::evidence::{EvidenceTable, Format, Offence, hook, invalid};
-use crate::systems::{cometbft, neo};
-use crate::transport::AccessInvalid;
 
 /// The file in the agent's data directory that lists the offences it has voted on.
 pub(crate) const OFFENCES_FILE: &str = "offences.json";

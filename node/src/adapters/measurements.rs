@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::join::join_all;
+use quorate_member::host::patience;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{Action, Measure, Observation};
 
 use super::Adapters;
-use crate::action::{Action, Adapter, Measure, Observation};
-use crate::host::join::join_all;
-use crate::host::patience;
-use crate::host::program::Program;
+use crate::action::Adapter;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AdapterGroup {

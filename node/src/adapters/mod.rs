@@ -7,14 +7,15 @@ mod registry;
 pub(crate) mod rehearsal;
 mod set;
 
+pub use quorate_member::host::orphan::kill_orphans;
+pub use quorate_member::site::Site;
+pub use quorate_member::table::AdapterConfigError;
+
 pub use self::evidence::EvidenceCheck;
 pub(crate) use self::evidence::OFFENCES_FILE;
 pub(crate) use self::measurements::{AdapterGroup, measure_by_command};
 pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach, unknown_adapter};
 pub use self::set::Adapters;
-pub use crate::host::orphan::kill_orphans;
-pub use crate::member::site::Site;
-pub use crate::member::undo_timer::run_undo_timer;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
 pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
@@ -22,4 +23,5 @@ pub use crate::remediations::rejoin::ReadmitAdapter;
 pub use crate::remediations::rejoin::place::seat_conditions;
 pub use crate::remediations::restart::adapter::RestartAdapter;
 pub use crate::remediations::restart::judge::RestartJudge;
-pub use crate::remediations::table::AdapterConfigError;
+pub use crate::remediations::system::standalone;
+pub use crate::remediations::undo_timer::run_undo_timer;

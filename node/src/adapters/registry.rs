@@ -5,24 +5,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_attest::remediation::{Class, Kind};
+use quorate_member::peers::Peers;
+use quorate_member::primitive::{Carrier, Parameters};
+use quorate_member::programs::Programs;
+use quorate_member::service::Service;
+use quorate_member::site::Site;
+use quorate_member::stop_check::Remains;
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_systems as systems;
 
 use super::Adapters;
-use crate::action::{Adapter, Carrier, Parameters};
-use crate::member::programs::Programs;
-use crate::member::service::Service;
-use crate::member::site::Site;
-use crate::member::stop_check::Remains;
+use crate::action::{Adapter, Permits};
 use crate::observe::agent_state::AgentState;
 use crate::observe::guarded::GuardedSystems;
-use crate::observe::peers::Peers;
-use crate::profile::Build;
 use crate::remediations::ban::{self, ban_list, nftables};
 use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
 use crate::remediations::restart::tables as restart;
-use crate::remediations::table::{AdapterConfigError, Table};
-use crate::remediations::{data, host_care, modes};
-use crate::systems;
+use crate::remediations::site::AgentSite;
+use crate::remediations::{data, host_care, modes, system};
+
+/// A function that builds one of the agent's own adapters from its table.
+type Build = fn(&AgentSite<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 
 /// The adapters that name no system, by the name of their table.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
@@ -54,16 +58,26 @@ const CAPABILITIES: &[&str] = &[
 ];
 
 /// Builds `[adapter.fence]`, which asks the configured system for its members' roles.
-fn build_fence(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+fn build_fence(site: &AgentSite<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let group = systems::profiles()
         .find_map(|system| Some(system.replication?(site, &table.sibling_table(&system.name)?)));
     failover::build_fence(site, &table, group.transpose()?)
 }
 
+/// Builds the primitives of the system that `table` is named after, and the procedures over them.
+fn build_system(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let build = systems::profile(table.name()).and_then(|system| system.adapter);
+    let (build, _) = build.ok_or_else(|| table.refuse("name", table.name(), "it is no system"))?;
+    system::configured(site, &table, build(site, table.clone())?)
+}
+
 /// Returns the adapters of [`REGISTRY`] and those of the systems, in the order of their names.
 fn all() -> impl Iterator<Item = (&'static str, Build, Parameters)> {
     let of_systems = systems::profiles().filter_map(|system| {
-        system.adapter.map(|(build, parameters)| (&*system.name, build, parameters))
+        system.adapter.map(|(_, parameters)| (&*system.name, build_system as Build, parameters))
     });
     let mut all: Vec<_> = REGISTRY.iter().copied().chain(of_systems).collect();
     all.sort_by_key(|(name, ..)| *name);
@@ -119,6 +133,7 @@ pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
 pub fn build(
     site: &Site<'_>,
     tables: &BTreeMap<String, toml::Value>,
+    permits: &Permits,
 ) -> Result<Adapters, AdapterConfigError> {
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
@@ -126,14 +141,15 @@ pub fn build(
     adapters.remains = Remains::of(site, tables);
     let service = Service::leaving(adapters.remains.clone());
     let state = AgentState::default();
-    let peers = Peers::new(site, state.clone());
+    let peers = Peers::new(site, state.link());
     let reader =
         systems::profiles().find_map(|system| system.reader?(site, service.clone(), &peers));
     let mut guarded = GuardedSystems { reader, agent: state, ..GuardedSystems::default() };
     let mut in_order: Vec<_> = tables.keys().collect();
     in_order.sort_by_key(|name| is_capability(name));
     for name in in_order {
-        let table = Table::new(name, site, &shared, &guarded);
+        let table = |programs| Table::new(name, site, &shared, guarded.agent.link(), programs);
+        let site = &AgentSite { site: *site, permits, guarded: &guarded };
         let known = all().find(|(known, ..)| known == name);
         let (_, build, _) = known.ok_or_else(|| AdapterConfigError::Unknown {
             name: name.clone(),
@@ -141,15 +157,15 @@ pub fn build(
             known: all().map(|(name, ..)| name).collect::<Vec<_>>().join(", "),
         })?;
         if name == data::NAME {
-            adapters.data = Some(Arc::new(data::Data::new(site, &table)?));
+            adapters.data =
+                Some(Arc::new(data::Data::new(site, &table(guarded.programs.clone()))?));
         }
         if name == "fence" {
             // The adapter registers the same programs.
-            let apart = GuardedSystems { programs: Programs::default(), ..guarded.clone() };
-            let table = Table::new(name, site, &shared, &apart);
+            let table = table(Programs::default());
             adapters.power_proofs = Some(failover::PowerProofs::new(site, &table)?);
         }
-        let adapter = build(site, table)?;
+        let adapter = build(site, table(guarded.programs.clone()))?;
         if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
             let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());
             let both: Arc<dyn Adapter> =

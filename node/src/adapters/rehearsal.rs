@@ -16,18 +16,18 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::watch::HostMode;
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::{Action, ConditionResult, Precondition, Preflight, PrepareRefused};
+use quorate_member::programs::file_problem;
+use quorate_member::service::{MANAGERS, Manager, Service};
+use quorate_member::site::Site;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
+use quorate_systems as systems;
+use quorate_systems::directory::check_directory;
 
 use super::{Adapters, carrier_of};
-use crate::action::{
-    Action, ConditionResult, Precondition, Preflight, PrepareRefused, measure_preflight, plan_of,
-};
-use crate::host::arming;
-use crate::host::launch::Launch;
-use crate::member::programs::file_problem;
-use crate::member::service::{MANAGERS, Manager, Service};
-use crate::member::site::Site;
-use crate::systems;
+use crate::action::{measure_preflight, plan_of};
+use crate::state::arming;
 
 const CATCH_UP: &str = "let it catch up; `quorate status` shows its lag and its problem";
 
@@ -149,7 +149,7 @@ impl Rehearsal<'_> {
             Err(why) => return unreadable(why),
         };
         if command.behind_gate().is_some()
-            && let Err(why) = service.check_directory().await
+            && let Err(why) = check_directory(&service).await
         {
             return HostCheck::failed("gate", why, format!("check {setting} and [gate] directory"));
         }

@@ -10,24 +10,26 @@ use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind, Touch};
 use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
+use quorate_member::host::GateConfig;
+use quorate_member::host::program::Program;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::chain::{Chain, Others};
+use quorate_member::primitive::cluster::ClusterView;
+use quorate_member::primitive::starts::Starts;
+use quorate_member::primitive::{
+    Action, Carrier, Cutoff, MemberReader, Opening, Parameters, PrepareRefused, Unsaved,
+};
+use quorate_member::site::Site;
+use quorate_member::stop_check::Remains;
 
 use super::EvidenceCheck;
 use super::registry::{is_capability, parameters_of};
-use crate::action::chain::{Chain, Others};
-use crate::action::role::{ClusterView, MemberControl, Starts};
-use crate::action::{
-    Action, Adapter, Carrier, Cutoff, Description, MemberReader, Opening, Parameters,
-    PrepareRefused, Unsaved,
-};
+use crate::action::role::MemberControl;
+use crate::action::{Adapter, Description};
 use crate::consent::{Consent, HostConsent};
-use crate::host::GateConfig;
-use crate::host::program::Program;
 use crate::log::trust::View;
-use crate::member::site::Site;
-use crate::member::stop_check::Remains;
 use crate::observe::agent_state::AgentState;
 use crate::observe::guarded::GuardedSystems;
-use crate::observe::peers::Peers;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::failover::PowerProofs;
 use crate::remediations::rejoin::ReadmitAdapter;
@@ -267,7 +269,7 @@ impl Adapters {
     #[must_use]
     pub(crate) fn with_addresses(mut self, site: &Site<'_>) -> Self {
         let can_ban = self.by_kind.contains_key(&Kind::BanPeer);
-        self.bannable = can_ban.then(|| Peers::new(site, self.agent().clone()));
+        self.bannable = can_ban.then(|| Peers::new(site, self.agent().link()));
         self.addresses = self.current_addresses();
         self
     }

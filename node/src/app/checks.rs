@@ -5,15 +5,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::watch::HostMode;
+use quorate_member::host::disk_identity::resolved;
+use quorate_member::host::{durable, start_lock};
 use quorate_platform::file;
+use quorate_systems as systems;
 
 use super::AgentError;
 use crate::config::Config;
 use crate::execute::record::Records;
 use crate::gate::{GateState, NotKnown, used};
-use crate::host::disk_identity::resolved;
-use crate::host::{arming, durable, held};
-use crate::systems;
+use crate::state::arming;
 use crate::voter::vote::Guard;
 
 /// Checks the data directory itself. Call it before the journal is opened.
@@ -41,8 +42,9 @@ pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<()
     let records = Records::new(&config.data_dir).folder(&config.cluster);
     file::check_creatable(&records).map_err(|why| unwritable(&records, "records", &why))?;
     if can_hold {
-        let lock = held::lock_path(&config.data_dir);
-        held::nobody_starts(&config.data_dir).map_err(|why| unwritable(&lock, "holds", &why))?;
+        let lock = start_lock::lock_path(&config.data_dir);
+        start_lock::nobody_starts(&config.data_dir)
+            .map_err(|why| unwritable(&lock, "holds", &why))?;
     }
     match used::FILE.inside(&config.data_dir).read() {
         // A gate that runs as another user may keep the file to itself.
@@ -114,7 +116,7 @@ fn forensic_directories(config: &Config) -> impl Iterator<Item = (PathBuf, Strin
 
 fn member_process(config: &Config, check: fn(&Path) -> io::Result<()>) -> Result<(), AgentError> {
     let Some(process) = &config.member_process else { return Ok(()) };
-    if !crate::host::supervisor::is_members_own(&process.pid_file) {
+    if !quorate_member::host::supervisor::is_members_own(&process.pid_file) {
         check(file::parent(&process.pid_file))
             .map_err(|why| unwritable(&process.pid_file, "member_process.pid_file", &why))?;
     }

@@ -1,14 +1,14 @@
 //! Connects the record of confirmed checks to the agent's start and to `quorate doctor`.
 
 use quorate_attest::charter::Charter;
+use quorate_member::host::confirmations::{Check, Unreliable};
+use quorate_member::probe::Probe;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::{Running, fences, probes};
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::confirmations::{Check, Unreliable};
 use crate::legacy;
-use crate::probe::Probe;
 
 /// Registers the probes, and reads the record. The adapters have registered their own checks.
 pub fn open_checks(config: &Config, charter: &Charter, adapters: &Adapters, is_new_agent: bool) {

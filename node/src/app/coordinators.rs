@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::number::Incarnation;
+use quorate_member::host::clock::Clock;
 use quorate_proto::client::{ADDED_MAX, BadAddress, Client, Directory, Endpoint, Transport};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -14,7 +15,6 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::environment::Connect;
 use super::parts::endpoints;
 use crate::config::Config;
-use crate::host::clock::Clock;
 use crate::log::tail::{TrustInbox, tail};
 use crate::log::trust::View;
 

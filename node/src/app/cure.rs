@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use quorate_attest::reading::health::Trouble;
+use quorate_member::host::patience;
+use quorate_member::primitive::{MemberReader, Symptom};
 
-use crate::action::{MemberReader, Permits, Symptom};
+use crate::action::Permits;
 use crate::config::Config;
-use crate::host::patience;
 
 /// The time limit of one question to the member's reader.
 const ASK: Duration = Duration::from_secs(20);

@@ -1,14 +1,14 @@
 //! The inputs of an agent's start that no configuration names.
 //!
 //! The binary and the simulator run one assembly, and differ only in this value. What an agent asks of its
-//! operating system later is in [`crate::host::simulated`].
+//! operating system later is in [`quorate_member::host::simulated`].
 
 use quorate_attest::id::Nonce;
+use quorate_member::host::clock::Clock;
 use quorate_proto::client::{BadAddress, Client, ClientOptions, Endpoint, Transport};
 
 use crate::action::Permits;
 use crate::adapters::Adapters;
-use crate::host::clock::Clock;
 
 /// A function that prepares connections to coordinators.
 pub type Connect = fn(Vec<Endpoint>, &Transport) -> Result<Client, BadAddress>;

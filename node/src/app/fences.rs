@@ -5,12 +5,12 @@ use std::pin::pin;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, Digest, MemberId};
+use quorate_member::host::confirmations::{Check, Standing};
+use quorate_member::probe::Fence;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::host::confirmations::{Check, Standing};
 use crate::observe::agent_state::AgentState;
-use crate::probe::Fence;
 use crate::remediations::failover::PowerProofs;
 use crate::telemetry::Readings;
 

@@ -9,15 +9,15 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::reading::{ReadingNote, ReadingProblem, Source};
+use quorate_member::host::{durable, supervisor};
+use quorate_member::probe::Reading;
 use quorate_platform::blocking;
 use quorate_platform::resolve::timeout;
 
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::GateState;
-use crate::host::{durable, supervisor};
 use crate::journal::Journal;
-use crate::probe::Reading;
 
 const MARKER: &str = "member.unstarted";
 /// The longest delay of a probe by a look at the member's files.

@@ -3,16 +3,16 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::LIMIT;
+use quorate_member::programs::start_problem;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::{confirmations, consent, peer_minimum};
-use crate::action::LIMIT;
 use crate::adapters::Adapters;
 use crate::config::{Automation, Config};
 use crate::execute::versions::Versions;
-use crate::host::program::Program;
-use crate::member::programs::start_problem;
-use crate::member::undo_timer;
+use crate::remediations::undo_timer;
 
 /// Checks that each configured program could start. This call blocks.
 pub(super) fn programs(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::PREFLIGHT_MAX;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::inspection::{self, causes};
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection, SubmitInspectionRequest};
@@ -15,7 +16,7 @@ use tokio::time::Instant;
 use super::parts::shelf;
 use super::shared::AgentHandles;
 use super::{Agent, Running, hindrances};
-use crate::action::{PREFLIGHT_MAX, Permits};
+use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::adapters::rehearsal::{self, Rehearsal};
 use crate::config::Config;
@@ -105,8 +106,7 @@ async fn inspect(
         inspection.checks.push(unusable(&format!("the charter has no cluster {cluster}")));
         return inspection;
     };
-    let permits = Permits::default();
-    let site = config.site(&permits);
+    let site = config.site();
     let fence = config.adapter.get("fence");
     let rehearsal = Rehearsal { site, fence, adapters, charter, system };
     let ((), restore, hindrances) = tokio::join!(

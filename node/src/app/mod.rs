@@ -41,6 +41,8 @@ use futures::future::BoxFuture;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::SignedError;
+use quorate_member::host::simulated;
+use quorate_member::table::AdapterConfigError;
 use quorate_platform::key_file::{self, KeyFileError};
 use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{BadAddress, Transport};
@@ -69,15 +71,13 @@ use crate::execute::process_nonce;
 use crate::execute::record::Records;
 use crate::gate::disk::follow_disk;
 use crate::gate::{Gatekeeper, GatekeeperContext, Holding};
-use crate::host::hold::Standstill;
-use crate::host::simulated;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::legacy;
 use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
-use crate::remediations::table::AdapterConfigError;
+use crate::state::hold::Standstill;
 use crate::telemetry::Readings;
 
 /// The reason why an agent did not start, or stopped.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId};
+use quorate_member::host::GateConfig;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::boot_wait::Wait;
 use quorate_proto::client::Client;
@@ -18,9 +19,8 @@ use crate::config::Config;
 use crate::gate::grounds::{
     Confirmer, Giver, PermitFiles, Server, Statements, SuspensionFollower, TlsPeers, log_permits,
 };
-use crate::host::GateConfig;
-use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
+use crate::state::identity::HostIdentity;
 use crate::telemetry::Telemetry;
 
 /// The tasks, prepared and not yet started.

@@ -6,11 +6,11 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::AdapterName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::signed::Signed;
+use quorate_member::host::clock::Clock;
 use quorate_platform::file;
 use quorate_platform::key_file;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::Endpoint;
-
 use tokio::sync::watch;
 
 use super::AgentError;
@@ -18,11 +18,10 @@ use crate::adapters::Adapters;
 use crate::config::{Config, EndpointConfig};
 use crate::gate::stopper::{Brake, Marker, Stopper};
 use crate::gate::{Gate, Who};
-use crate::host::clock::Clock;
-use crate::host::hold::{Standstill, StopDelivery};
-use crate::host::identity::HostIdentity;
 use crate::journal::JournalHandle;
 use crate::playbook::{Playbook, Registry};
+use crate::state::hold::{Standstill, StopDelivery};
+use crate::state::identity::HostIdentity;
 use crate::voter::vote::Guard;
 
 impl Gate {
@@ -146,7 +145,7 @@ pub(super) fn stopper(
     let brake = Brake::of(config).with_adapters(adapters.clone());
     let brake = brake.with_marker(Marker::new(config, identity.clone()));
     if brake.manager().is_none() {
-        let keys = crate::member::service::MANAGERS;
+        let keys = quorate_member::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");
     }
     Stopper {
@@ -179,8 +178,9 @@ pub(super) fn tell_gaps(adapters: &Adapters) {
 mod tests {
     use std::sync::Arc;
 
+    use quorate_member::host::GateConfig;
+
     use super::*;
-    use crate::host::GateConfig;
     use crate::remediations::rejoin::ReadmitAdapter;
 
     #[test]

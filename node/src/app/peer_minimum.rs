@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::chain::{Peer, PeerMinimum};
 use quorate_proto::pb::v1::HostCheck;
 
-use crate::action::chain::{Peer, PeerMinimum};
 use crate::adapters::Adapters;
-use crate::host::patience::timeout;
 
 const NAME: &str = "peer-minimum";
 

@@ -1,11 +1,11 @@
 //! The liveness check and status line that a service manager gets.
 
 use quorate_attest::id::{ClusterId, KeyName};
+use quorate_member::host::clock::Clock;
 use tokio::sync::watch;
 
 use super::Running;
 use crate::config::Config;
-use crate::host::clock::Clock;
 use crate::journal::{JournalHandle, WeakJournal};
 use crate::log::trust::View;
 

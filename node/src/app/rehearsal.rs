@@ -10,21 +10,22 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::disk_identity::resolved;
+use quorate_member::host::launch::Launch;
+use quorate_member::host::{GateConfig, ProcessConfig};
+use quorate_member::primitive::Action;
+use quorate_member::primitive::alone::{Footprint, NO_STEPS};
+use quorate_member::service::Manager;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::watch;
 
-use crate::action::alone::{Footprint, NO_STEPS};
-use crate::action::{Action, Permits};
+use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::drill::recovery::{self, Outcome};
 use crate::gate::{Gate, Marks, alone_launch};
-use crate::host::clock::Clock;
-use crate::host::disk_identity::resolved;
-use crate::host::launch::Launch;
-use crate::host::{GateConfig, ProcessConfig};
-use crate::member::service::Manager;
 use crate::remediations::declare::rehearsal;
 pub use crate::remediations::declare::rehearsal::Kept;
 

@@ -7,6 +7,8 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId, Nonce};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::signed::Signed;
+use quorate_member::host::clock::{Clock, span};
+use quorate_member::probe::detect::Settings;
 use quorate_platform::tls::TlsMaterial;
 use tokio::sync::watch;
 
@@ -18,14 +20,12 @@ use crate::config::Config;
 use crate::execute::record::Records;
 use crate::execute::{Deadlines, Executor};
 use crate::gate::{GateState, NotKnown};
-use crate::host::clock::{Clock, span};
-use crate::host::hold::{Standstill, StopDelivery};
 use crate::journal::{Journal, JournalHandle};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum;
 use crate::log::trust::{Anchor, Trust, View};
 use crate::playbook::Registry;
-use crate::probe::detect::Settings;
+use crate::state::hold::{Standstill, StopDelivery};
 use crate::telemetry::{Readings, Telemetry};
 use crate::voter::monitor::Monitor;
 

@@ -3,9 +3,9 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::PrepareRefused;
 use quorate_proto::pb::v1::HostCheck;
 
-use crate::action::PrepareRefused;
 use crate::adapters::{Adapters, carriers_of};
 use crate::playbook::Registry;
 

@@ -7,14 +7,15 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
 use quorate_attest::reading::health::{Trouble, cause};
+use quorate_member::host::last_run::{Ending, LastRun};
+use quorate_member::host::patience;
+use quorate_member::service::Manager;
 use quorate_platform::blocking;
 
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::last_run::{Ending, LastRun};
-use crate::host::shut_out::ShutOut;
-use crate::host::{patience, stopped};
-use crate::member::service::Manager;
+use crate::state::shut_out::ShutOut;
+use crate::state::stopped;
 
 /// The time limit of a question to the member's manager.
 const ASK_MAX: Duration = Duration::from_secs(3);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use quorate_member::host::reserve;
+
 use super::Running;
 use crate::config::Config;
-use crate::host::reserve;
-use crate::member::undo_timer;
 use crate::remediations::host_care::cleans_disks;
+use crate::remediations::undo_timer;
 
 const EVERY: Duration = Duration::from_secs(5);
 

@@ -11,8 +11,8 @@ use crate::execute::preflight::Preflighter;
 use crate::execute::record::{self, Uploader};
 use crate::execute::report::Reporter;
 use crate::gate::stopper::Stopper;
-use crate::host::identity::HostIdentity;
 use crate::log::link::Link;
+use crate::state::identity::HostIdentity;
 
 impl Running {
     pub(super) fn work(

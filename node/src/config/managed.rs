@@ -1,11 +1,12 @@
 //! The member and its manager, for `quorate system arm`.
 
 use quorate_attest::remediation::Kind;
+use quorate_member::host::disk_identity::entries;
+use quorate_member::service::{Manager, Service};
+use quorate_systems::directory::check_directory;
 
 use super::Config;
 use crate::action::Permits;
-use crate::host::disk_identity::entries;
-use crate::member::service::{Manager, Service};
 use crate::remediations::data::volume::check_mounted;
 
 /// Returns whether the member's data directory holds only Quorate's files. One that is missing or not
@@ -33,7 +34,7 @@ impl GatedMember {
     /// Returns a member that needs its gate only for its data, such as Redis. Arming does not restart it.
     pub async fn with_data(config: &Config) -> Option<Self> {
         let service = Service::leaving(config.remains())?;
-        let has_data = crate::systems::is_gated_system(&service.command().await.ok()?);
+        let has_data = quorate_systems::is_gated_system(&service.command().await.ok()?);
         has_data.then_some(Self(service))
     }
 
@@ -46,7 +47,7 @@ impl GatedMember {
             {
                 Err(format!("the program of {} is missing", service.command_setting()))
             }
-            (_, Some(_)) => service.check_directory().await,
+            (_, Some(_)) => check_directory(&service).await,
             (Manager::Unit(unit), None) if unit.has_gate_condition().await? => Ok(()),
             (_, None) => Err(format!("it would start without the gate; {}", service.gate_advice())),
         }

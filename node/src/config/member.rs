@@ -3,16 +3,16 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
+use quorate_member::host::ProcessConfig;
+use quorate_member::host::launch::Launch;
+use quorate_member::profile::GATE_CONFIG;
+use quorate_member::service::Manager;
+use quorate_member::service_commands::{MemberCommands, RunState};
+use quorate_member::unit_environment;
 use quorate_platform::file;
+use quorate_systems as systems;
 
 use super::Config;
-use crate::host::ProcessConfig;
-use crate::host::launch::Launch;
-use crate::member::service::Manager;
-use crate::member::service_commands::{MemberCommands, RunState};
-use crate::member::unit_environment;
-use crate::profile::GATE_CONFIG;
-use crate::systems;
 
 /// The member of `[adapter.service]`.
 #[derive(Debug)]

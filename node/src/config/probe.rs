@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use quorate_attest::id::MemberId;
+use quorate_member::probe::{Fence, Probe, ProbeConfig};
+use quorate_member::transport::{Access, AccessInvalid};
 use serde::Deserialize;
 
 use super::{ConfigError, named, span};
-use crate::probe::{Fence, Probe, ProbeConfig};
-use crate::transport::{Access, AccessInvalid};
 
 /// One probe of a member, or several that must all pass.
 #[derive(Debug, Clone, Deserialize)]

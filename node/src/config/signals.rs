@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use quorate_attest::log_time::Span;
+use quorate_member::transport::{Access, HttpAddress, redact};
 use serde::Deserialize;
 
 use super::{Config, ConfigError, span};
-use crate::transport::{Access, HttpAddress, redact};
 
 const DAY_MS: u64 = 86_400_000;
 /// The longest time in `[drill]`: two years.

@@ -5,8 +5,8 @@ use quorate_attest::charter::Version;
 
 use super::{Chore, Intent, Memory, Snapshot, WorkHalt, Worker};
 use crate::execute::{reapply, undo};
-use crate::host::hold::Hold;
 use crate::log::trust::View;
+use crate::state::hold::Hold;
 
 impl Worker {
     /// Carries out one intent, and returns whether it has changed the hold.

@@ -12,6 +12,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
+use quorate_member::probe::{Presence, Probe};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,10 +22,9 @@ use super::snapshot::{Answers, OpenFacts, OpenStart, TurnFacts};
 use super::{Intent, Question, Snapshot, Worker};
 use crate::adapters::Adapters;
 use crate::execute::preflight::start::is_formed;
-use crate::host::hold::{Hold, Stage};
 use crate::log::trust::View;
-use crate::probe::{Presence, Probe};
 use crate::reading::Readings;
+use crate::state::hold::{Hold, Stage};
 
 /// The timeout of one probe.
 const PROBE: Duration = Duration::from_secs(2);

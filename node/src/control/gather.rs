@@ -12,9 +12,9 @@ use super::{Memory, Snapshot, WorkHalt, Worker};
 use crate::execute::Halt;
 use crate::execute::work::Pace;
 use crate::gate::grounds::Statements;
-use crate::host::held::{self, HeldFile};
-use crate::host::hold::{Hold, Stage, enough, readmission};
 use crate::log::trust::View;
+use crate::state::held::{self, HeldFile};
+use crate::state::hold::{Hold, Stage, enough, readmission};
 
 impl Worker {
     /// Returns the state of this host under `view`, with the answers that have arrived.

@@ -10,15 +10,15 @@ use std::time::Duration;
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::number::DecisionNumber;
+use quorate_member::followed::Followed;
+use quorate_member::primitive::starts::KeptList;
 use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
 use super::Worker;
 use super::snapshot::{Joiner, ListFacts};
-use crate::action::starts::KeptList;
 use crate::adapters::Adapters;
-use crate::observe::cluster_facts::is_only_member;
-use crate::observe::followed::Followed;
+use crate::observe::cluster_facts::{is_only_member, newest_rejoin};
 
 /// The pause after a failed update.
 const RETRY: Duration = Duration::from_secs(5);
@@ -48,7 +48,7 @@ impl Relisting {
         let (mut living, dead) = (kept_list(&executor.adapters)?.members, log.tombstoned(cluster));
         living.retain(|member, _| !dead.contains(member));
         let (change, newest) =
-            ((log.cluster(cluster)?.number, living), Followed::newest(log, cluster));
+            ((log.cluster(cluster)?.number, living), newest_rejoin(log, cluster));
         let facts = ListFacts {
             is_log_fresh,
             is_settled: self.done.as_ref() == Some(&change)

@@ -9,8 +9,8 @@ use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 
-use crate::host::hold::{Hold, StopDelivery};
 use crate::journal::Phase;
+use crate::state::hold::{Hold, StopDelivery};
 
 /// The state of this host at the beginning of a round.
 #[derive(Debug, Clone)]

@@ -18,6 +18,7 @@ use quorate_attest::drill::Rehearsal;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::shell;
+use quorate_member::host::clock::Clock;
 use quorate_proto::pb::v1::HostCheck;
 
 pub use self::reports::Reports;
@@ -25,7 +26,6 @@ pub(crate) use self::restore::rehearse_restore;
 pub(crate) use self::run::DrillRunner;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::clock::Clock;
 use crate::signal::Surroundings;
 
 /// The time between two looks for other agents' drills.

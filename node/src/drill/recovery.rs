@@ -10,18 +10,18 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::disk_identity::{entries, resolved};
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::alone::NO_STEPS;
+use quorate_member::service::{MANAGERS, Manager, Service};
 use quorate_platform::state_file::{Body, Forget, Format, Header};
 use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
 use serde::{Deserialize, Serialize};
 
-use crate::action::alone::NO_STEPS;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::clock::Clock;
-use crate::host::disk_identity::{entries, resolved};
-use crate::host::launch::Launch;
-use crate::member::service::{MANAGERS, Manager, Service};
 
 const FILE: Format<Record, Forget> = Format::new(
     "rehearsal.state",

@@ -5,11 +5,12 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, Preflight};
+use quorate_systems as systems;
 
-use crate::action::{Action, Preflight, plan_of};
+use crate::action::plan_of;
 use crate::adapters::Adapters;
 use crate::remediations::data::Backup;
-use crate::systems;
 
 /// The deadline of the adapter's calls, and that of the whole check.
 const CALL: Duration = Duration::from_secs(15);
@@ -44,7 +45,7 @@ pub(crate) async fn rehearse_restore(
     let action = Action { kind, target, params };
     let adapter = adapters
         .named_by(system, kind)
-        .map_err(|why| format!("{why}; a restore needs {}", crate::member::service::MANAGERS))?;
+        .map_err(|why| format!("{why}; a restore needs {}", quorate_member::service::MANAGERS))?;
     let plan = plan_of(system, &action);
     let prepared = tokio::time::timeout(LIMIT, adapter.prepare(&action, &plan, CALL)).await;
     let prepared = prepared.map_err(|_| "its preflight takes too long; check the store")?;

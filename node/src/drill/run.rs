@@ -11,13 +11,13 @@ use quorate_attest::id::Sentence;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::preflight::printable;
+use quorate_member::host::clock::span;
 use quorate_platform::blocking;
 use tokio::time::Instant;
 
 use super::{Reports, rehearse_restore};
 use crate::adapters::Adapters;
 use crate::config::DrillConfig;
-use crate::host::clock::span;
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Progress};
 use crate::signal::Surroundings;

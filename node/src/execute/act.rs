@@ -12,6 +12,9 @@ use quorate_attest::id::Digest;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::orphan::kill_orphans;
+use quorate_member::host::{Contents, GateConfig, Place, patience};
+use quorate_member::primitive::{Action, Measure, PREFLIGHT_MAX, PrepareRefused};
 use quorate_platform::pace;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,15 +25,10 @@ use super::report::{Outcome, phase_after, summary};
 use super::versions::Versions;
 use super::{Executor, Halt, Settled, VerifiedDecision};
 use crate::action::plan::undo_of;
-use crate::action::{
-    self, Action, Adapter, Armed, Carried, Execution, Measure, MeasuredEffect, PrepareRefused,
-    Prepared, plan_of,
-};
-use crate::host::arming::NOT_ARMED;
-use crate::host::orphan::kill_orphans;
-use crate::host::{Contents, GateConfig, Place, patience};
+use crate::action::{self, Adapter, Armed, Carried, Execution, MeasuredEffect, Prepared, plan_of};
 use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};
+use crate::state::arming::NOT_ARMED;
 
 /// How long an abandoned or overdue action has to come to rest before it is dropped.
 pub(super) const REST: Duration = Duration::from_secs(5);
@@ -97,7 +95,7 @@ impl Executor {
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        let preparing = quorate_platform::resolve::timeout(action::PREFLIGHT_MAX, preparing);
+        let preparing = quorate_platform::resolve::timeout(PREFLIGHT_MAX, preparing);
         let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
         let (prepared, versions) = futures::future::join(preparing, versions).await;
         match prepared {
@@ -533,9 +531,9 @@ mod tests {
                 ..MeasuredEffect::unmeasured("a node is silent")
             }
         };
-        let (verdict, _) = patience::starved(verdict_within(limit, verifying)).await;
+        let (verdict, _) = quorate_world::load::starved(verdict_within(limit, verifying)).await;
         assert_eq!(verdict.effect, Effect::Ineffective);
-        let (verdict, _) = patience::starved(verdict_within(limit, pending())).await;
+        let (verdict, _) = quorate_world::load::starved(verdict_within(limit, pending())).await;
         assert_eq!(verdict.effect, Effect::Inconclusive);
     }
 }

@@ -7,15 +7,14 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::start::StartKind;
+use quorate_member::primitive::{DiskRead, Opening, Precondition, Preflight, Unsaved};
 use tokio::sync::watch;
 
 use super::act::PrepareError;
 use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
-use crate::action::{
-    Adapter, DiskRead, Opening, Precondition, Preflight, Prepared, Unsaved, measure_preflight,
-};
+use crate::action::{Adapter, Prepared, measure_preflight};
 use crate::gate::disk::restart_condition;
 use crate::gate::loss::{KEEPS_DATA, can_start_again, read_unless_current};
 use crate::reading::{Forecast, Readings, restarts_no_writer, touch_of};

@@ -8,12 +8,12 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::Nonce;
 use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
+use quorate_member::text::list;
 
 use super::{Executor, Halt, Settled, VerifiedDecision};
 use crate::action::Prepared;
 use crate::journal::JournalError;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
-use crate::member::text::list;
 
 /// The cause for which a decision of an earlier incarnation does not start.
 pub(super) const RECOVERED: &str =

@@ -10,12 +10,13 @@ use quorate_attest::leaf::Decision;
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::Action;
 
 use super::reapply::Duty;
 use super::{Executor, VerifiedDecision};
-use crate::action::{Action, Prepared};
+use crate::action::Prepared;
 use crate::consent::{Consent, Facts, Rule, decision_of, has_approved};
-use crate::host::patience::timeout;
 use crate::journal::Accused;
 use crate::log::trust::View;
 

@@ -6,14 +6,15 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::mutant;
 use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{HUNG_PARAM, Measure, Witness};
+use quorate_member::probe::Reading;
+use quorate_member::service::Run;
 use tokio::time::Instant;
 
 use super::{Executor, VerifiedDecision};
-use crate::action::{HUNG_PARAM, Measure, MeasuredEffect, Witness};
+use crate::action::MeasuredEffect;
 use crate::log::quorum::Stage;
-use crate::member::service::Run;
 use crate::observe::own_health::needs_restart;
-use crate::probe::Reading;
 
 /// The time that a process must have run behind its gate before the next member gets the slot.
 const RUNS_FOR: Duration = Duration::from_secs(2);

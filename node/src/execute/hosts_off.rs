@@ -17,12 +17,12 @@ use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::{Precondition, Preflight};
 
 use super::judge::StartCheck;
 use super::{Executor, GateWait, VerifiedDecision};
-use crate::action::{Precondition, Preflight};
 use crate::adapters::Adapters;
-use crate::host::join::join_all;
 use crate::log::trust::View;
 
 /// The pause before a device is asked again. Some lock an account after a few failed logins.

@@ -11,11 +11,11 @@ use quorate_attest::id::Nonce;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::mutant;
+use quorate_member::host::Boot;
 
 use super::act::REST;
 use super::verdict::time_to_judge;
 use super::{Executor, VerifiedDecision};
-use crate::host::Boot;
 use crate::journal::Entry;
 
 /// The random bytes of a process's nonce. The others identify its boot and its journal file.

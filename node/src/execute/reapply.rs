@@ -15,16 +15,17 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 use quorate_platform::resolve;
+use quorate_systems as systems;
 use tokio_util::sync::CancellationToken;
 
 use super::Halt;
 use super::undo::confirmed_view;
-use crate::action::{Action, Adapter, Order, Plan, Prepared, plan_of};
+use crate::action::{Adapter, Order, Plan, Prepared, plan_of};
 use crate::execute::Executor;
 use crate::journal::{ArmedUndo, Entry, JournalError};
 use crate::log::trust::{DURATION_PARAMS, View};
-use crate::systems;
 
 /// The interval between two checks of one restriction.
 const INTERVAL: Span = Span::from_secs(15);

@@ -11,11 +11,12 @@ use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::text::Statement as _;
+use quorate_member::primitive::Witness;
 use quorate_proto::record::Record;
 use tokio::sync::watch;
 
 use super::Halt;
-use crate::action::{Execution, MeasuredEffect, Witness};
+use crate::action::{Execution, MeasuredEffect};
 use crate::journal::{Delivery, Entry, JournalHandle, Phase};
 use crate::log::quorum::{Asked, Quorum};
 use crate::log::trust::{DecisionStatus, View};

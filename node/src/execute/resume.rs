@@ -9,14 +9,15 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::Orders;
 use quorate_attest::id::Nonce;
 use quorate_attest::mutant;
+use quorate_member::host::orphan::kill_orphans;
+use quorate_member::primitive::Witness;
 use tokio_util::sync::CancellationToken;
 
 use super::judge::StartCheck;
 use super::report::{Outcome, OutcomeTexts, report_of};
 use super::verdict::is_enforced;
 use super::{ClaimResult, Executor, Halt, Settled, VerifiedDecision};
-use crate::action::{Execution, MeasuredEffect, Prepared, Witness};
-use crate::host::orphan::kill_orphans;
+use crate::action::{Execution, MeasuredEffect, Prepared};
 use crate::journal::{Entry, Phase};
 use crate::log::trust::DecisionStatus;
 

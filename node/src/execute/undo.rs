@@ -29,9 +29,9 @@ use super::Halt;
 use crate::action::{Order, Prepared};
 use crate::adapters::Adapters;
 use crate::execute::Executor;
-use crate::host::hold::enough;
 use crate::journal::{ArmedUndo, Entry, Journal, JournalError, Phase};
 use crate::log::trust::{BanDecision, View};
+use crate::state::hold::enough;
 
 /// The next step for an armed undo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

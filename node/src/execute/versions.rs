@@ -9,8 +9,8 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
+use quorate_member::primitive::{Action, Measure, Precondition, Witness};
 
-use crate::action::{Action, Measure, Precondition, Witness};
 use crate::adapters::Adapters;
 
 /// The name of the precondition.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Touch;
+use quorate_member::host::simulated::{self, Line};
 use quorate_proto::pb::v1::HostReport;
-
 use thiserror::Error;
 
 use super::disk::{DiskReport, READ_STOPPED_MAX};
@@ -19,8 +19,7 @@ use super::hold_requests::Progress;
 use super::judge::Who;
 use super::loss::HeldBack;
 use super::wire::{ANSWER_BYTES_MAX, Answer, CONVERSATION, Question, short_path};
-use crate::host::hold::Hold;
-use crate::host::simulated::{self, Line};
+use crate::state::hold::Hold;
 
 /// A conversation with the agent.
 pub(super) struct Agent {

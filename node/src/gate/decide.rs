@@ -18,6 +18,10 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
+use quorate_member::host::start_lock::Starting;
+use quorate_member::host::{Place, start_lock};
 
 use super::ask::Agent;
 use super::disk::DiskGuard;
@@ -30,11 +34,7 @@ use super::used;
 use super::wire::Answer;
 use crate::config::Config;
 use crate::gate::grounds::{PeerAgents, TlsPeers, Uptime};
-use crate::host::Place;
-use crate::host::clock::Clock;
-use crate::host::held::{self, Starting};
-use crate::host::launch::Launch;
-use crate::host::own_disk::OwnDisk;
+use crate::state::own_disk::OwnDisk;
 
 /// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -163,7 +163,7 @@ impl Gate {
 
     /// Decides under the lock of starts. Returns `None` once it has released the lock to a reading.
     fn decide_locked(&self, means: Means<'_>) -> Result<Option<Allowed>, Refusal> {
-        let starting = match held::starting(&self.config.data_dir) {
+        let starting = match start_lock::starting(&self.config.data_dir) {
             Ok(starting) => Some(starting),
             // No agent was ever enrolled here, so none holds.
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => None,

@@ -7,7 +7,13 @@ use std::io::ErrorKind::PermissionDenied;
 
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Kind, Touch};
+use quorate_member::host::Place;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::Action;
+use quorate_member::service::{Manager, Service};
 use quorate_platform::blocking;
+use quorate_systems::directory::check_data_directory;
 
 use super::decide::{Gate, Means};
 use super::disk::DiskReport;
@@ -15,13 +21,8 @@ use super::launch::{check_not_alone, join_only};
 use super::refusal::Refusal;
 use super::rule::{self, Closed, Facts};
 use super::wire::Answer;
-use crate::action::Action;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::Place;
-use crate::host::clock::Clock;
-use crate::host::launch::Launch;
-use crate::member::service::{Manager, Service};
 use crate::reading::Readings;
 
 /// The kind of a planned start.
@@ -134,7 +135,7 @@ fn judge(
     }
     let launch = command.behind_gate().unwrap_or_else(|| command.clone());
     if let Some(directory) = &config.gate.directory {
-        launch.check_data_directory(directory).map_err(|why| refused(why.to_string()))?;
+        check_data_directory(&launch, directory).map_err(|why| refused(why.to_string()))?;
     }
     check_not_alone(config, &launch, &command.alone_arguments()).map_err(|setting| {
         refused(format!("{setting} would start {} alone; remove that setting", config.member))

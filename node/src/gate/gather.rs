@@ -9,6 +9,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Touch;
+use quorate_member::host::{Place, program};
 
 use super::decide::{Gate, Means};
 use super::judge::Who;
@@ -17,10 +18,10 @@ use super::rule::{AloneProgram, Asked, Facts, Need};
 use super::state::{GateState, Known, NotKnown};
 use super::wire::Answer;
 use super::{loss, used};
-use crate::host::identity::{HostIdentity, KeyStanding};
-use crate::host::{Place, held, program, returning};
 use crate::log::trust::{Anchor, Testimony, View};
 use crate::reading::MemberMemory;
+use crate::state::identity::{HostIdentity, KeyStanding};
+use crate::state::{held, returning};
 
 impl Gate {
     /// Reads this host's files, once each. Call it after the agent's `answer`, before which the agent renews

@@ -4,16 +4,16 @@
 use std::path::PathBuf;
 
 use quorate_attest::id::{Nonce, Sentence};
+use quorate_member::host::clock::Clock;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::judge::Who;
 use super::wire::Answer;
-use crate::host::clock::Clock;
-use crate::host::held;
-use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, readmission};
 use crate::journal::{JournalHalt, JournalHandle};
 use crate::log::trust::View;
+use crate::state::held;
+use crate::state::hold::{Hold, Stage, Standstill, StopDelivery, readmission};
 
 /// The state that an agent needs to serve holds.
 #[derive(Debug, Clone)]
@@ -71,7 +71,7 @@ impl HoldRequests<'_> {
             return failed(error.to_string());
         }
         let mut bytes = [0; 16];
-        if let Err(failure) = crate::host::simulated::random(&mut bytes) {
+        if let Err(failure) = quorate_member::host::simulated::random(&mut bytes) {
             return failed(format!("cannot generate a nonce: {failure}"));
         }
         let (cluster, member) = (self.who.cluster.clone(), self.who.member.clone());

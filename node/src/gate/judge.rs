@@ -13,10 +13,10 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proof::ProofRefused;
 use quorate_attest::reading::data::Era;
+use quorate_member::host::{Contents, Place};
 
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown};
-use crate::host::{Contents, Place};
 use crate::log::trust::{DecisionStatus, View};
 
 /// The member that wants to start, and its agent.

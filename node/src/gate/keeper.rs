@@ -14,6 +14,10 @@ use quorate_attest::history::History;
 use quorate_attest::id::CharterId;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{FencingToken, TreeSize};
+use quorate_member::host::Boot;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::durable::ignore_missing;
+use quorate_member::host::simulated::{self, Callers};
 use quorate_proto::boot_wait::Wait;
 use quorate_proto::client::Io;
 use quorate_proto::pb::v1::HostReport;
@@ -34,14 +38,10 @@ use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path
 use crate::action::Permits;
 use crate::action::permit::PermitState;
 use crate::adapters::Adapters;
-use crate::host::Boot;
-use crate::host::arming::NOT_ARMED;
-use crate::host::clock::Clock;
-use crate::host::durable::ignore_missing;
-use crate::host::identity::HostIdentity;
-use crate::host::simulated::{self, Callers};
 use crate::journal::{JournalError, JournalHalt, JournalHandle};
 use crate::log::trust::View;
+use crate::state::arming::NOT_ARMED;
+use crate::state::identity::HostIdentity;
 
 /// The limit of concurrent gate connections. A member needs one; the rest allow for commands run by hand.
 const GATES_MAX: usize = 16;

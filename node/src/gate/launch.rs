@@ -7,15 +7,15 @@
 use std::ffi::OsString;
 
 use quorate_attest::mutant;
+use quorate_member::host::Place;
+use quorate_member::host::launch::{Launch, LaunchError};
+use quorate_member::profile::{AloneSetting, Founding, JoinRefused, StartCheck};
+use quorate_member::service_commands;
+use quorate_systems as systems;
 
 use super::refusal::Refusal;
 use crate::config::Config;
-use crate::host::Place;
-use crate::host::launch::{Launch, LaunchError};
-use crate::member::service_commands;
-use crate::profile::{AloneSetting, Founding, JoinRefused, StartCheck};
 use crate::reading::check_disk;
-use crate::systems;
 
 /// Returns the start checks of all systems, each with whether this agent has that system's table.
 fn checks(config: &Config) -> impl Iterator<Item = (StartCheck, bool)> {

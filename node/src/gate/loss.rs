@@ -13,18 +13,19 @@ use quorate_attest::reading::health::{MemberCondition, Trouble, cause};
 use quorate_attest::reading::{ClusterReadings, Reading, Role, Source};
 use quorate_attest::remediation::Touch;
 use quorate_attest::shell;
+use quorate_member::footprint;
+use quorate_member::primitive::{DiskRead, Precondition, Unsaved};
+use quorate_systems as systems;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::ask::{ask_loss, within_time};
 use super::disk::as_owner;
-use crate::action::{DiskRead, Permits, Precondition, Unsaved};
+use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::shut_out::ShutOut;
-use crate::member::footprint;
 use crate::reading::{Forecast, MemberMemory};
-use crate::systems;
+use crate::state::shut_out::ShutOut;
 
 /// The name of the check that a stop or a start loses no data.
 pub(crate) const KEEPS_DATA: &str = "restart-keeps-data";

@@ -1,13 +1,13 @@
-//! The [marks](crate::host::mark) that a member's data directory can have.
+//! The [marks](quorate_member::host::mark) that a member's data directory can have.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_member::host::mark::Mark;
 use quorate_platform::file;
+use quorate_systems::{self as systems, system_file};
 
 use crate::config::Config;
-use crate::host::mark::Mark;
-use crate::systems::{self, system_file};
 
 /// The mark of the member's system file, or else those of all built-in systems, among which the data chooses.
 #[derive(Debug, Clone, Default)]

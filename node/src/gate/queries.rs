@@ -8,18 +8,18 @@ use quorate_attest::remediation::Touch;
 use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
 use quorate_proto::boot_wait::WaitStatus;
+use quorate_systems::system_file::{self, FileStart};
 
 use super::decide::Gate;
 use super::judge::Who;
 use super::loss::{self, HeldBack};
 use super::refusal::Refusal;
 use crate::config::Config;
-use crate::host::arming;
-use crate::host::held::{self, HeldFile};
-use crate::host::identity::KeyStanding;
 use crate::log::trust::View;
 use crate::observe::cluster_facts::{addresses, is_only_member};
-use crate::systems::system_file::{self, FileStart};
+use crate::state::arming;
+use crate::state::held::{self, HeldFile};
+use crate::state::identity::KeyStanding;
 
 impl Gate {
     /// Checks once that this host is neither suspended, nor retired, nor waiting for other hosts.

@@ -11,8 +11,8 @@ use thiserror::Error;
 use super::disk::WrongData;
 use super::loss::HeldBack;
 use super::state::NotKnown;
-use crate::host::hold::Hold;
 use crate::log::trust::DecisionStatus;
+use crate::state::hold::Hold;
 
 /// The reason why the gate is closed. Nothing was started or changed.
 #[derive(Debug, Error)]

@@ -15,6 +15,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, FencingToken};
+use quorate_member::host::Place;
 
 use super::decide::Start;
 use super::disk::DiskFacts;
@@ -26,11 +27,10 @@ use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown, copy_error};
 use super::unsettled;
 use super::wire::Answer;
-use crate::host::Place;
-use crate::host::held::HeldFile;
-use crate::host::hold::Hold;
-use crate::host::identity::KeyStanding;
 use crate::log::trust::{Testimony, View};
+use crate::state::held::HeldFile;
+use crate::state::hold::Hold;
+use crate::state::identity::KeyStanding;
 
 /// All that the gate has gathered for one decision.
 #[derive(Debug)]

@@ -14,10 +14,10 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
 use quorate_attest::reading::data::Era;
+use quorate_member::host::Boot;
 use quorate_platform::state_file::{Body, Format, Header, Refuse};
 use thiserror::Error;
 
-use crate::host::Boot;
 use crate::journal::Pinned;
 use crate::log::trust::{Anchor, Testimony, Trust, TrustRefused, View};
 

@@ -9,11 +9,11 @@ use quorate_attest::id::MemberId;
 use quorate_attest::memory::Topic;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::Place;
 
 use super::judge::Who;
 use super::refusal::Refusal;
 use super::rule::{Closed, Need};
-use crate::host::Place;
 use crate::log::trust::{Difference, Testimony, View};
 
 fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Refusal {

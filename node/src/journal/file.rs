@@ -5,11 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
+use quorate_member::host::reserve;
 use redb::{Builder, Database, Durability, ReadableDatabase, ReadableTable as _, StorageBackend};
 use thiserror::Error;
 
 use super::table::{Table, open, seal};
-use crate::host::reserve;
 
 /// redb's cache. Its default of 1 GiB is for other uses.
 const CACHE_BYTES: usize = 1 << 20;

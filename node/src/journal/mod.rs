@@ -40,7 +40,7 @@ use self::state::State;
 pub use self::state::{Accused, ArmedUndo, Owner, Pinned, Tombstone, Used};
 use self::table::{Table, encode, entry_key};
 use crate::action::Prepared;
-use crate::host::hold::Hold;
+use crate::state::hold::Hold;
 
 /// How many numbers of observations are reserved with one fsync.
 const OBSERVE_BLOCK: u64 = 100;

@@ -14,7 +14,7 @@ use super::file::{JournalFault, Row, Rows};
 use super::permit::Consumed;
 use super::table::{RowDamaged, Table, check_of, decode, encode};
 use crate::action::Prepared;
-use crate::host::hold::Hold;
+use crate::state::hold::Hold;
 
 /// The format of a new journal.
 const FORMAT: u32 = 2;

@@ -4,8 +4,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::host::confirmations::{FILE, Standing};
-use crate::host::durable;
+use quorate_member::host::confirmations::{FILE, Standing};
+use quorate_member::host::durable;
 
 /// Returns the standing of each check of an agent that has no `checks.state`. Unless the agent is new,
 /// it has been upgraded from such a release.
@@ -24,10 +24,10 @@ pub(super) fn migrate(data_dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::host::confirmations::{Check, Confirmations};
     use quorate_world::state_file::assert_frozen;
 
     use super::*;
-    use crate::host::confirmations::{Check, Confirmations};
 
     /// Starts an agent that has one check of each kind, and returns those that do not count.
     fn unreliable(folder: &Path, setting: &str) -> Vec<Check> {

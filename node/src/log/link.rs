@@ -21,6 +21,8 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::PeerFact;
 use quorate_proto::client::{CallError, CheckIns, Client, Route};
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::pb::v1 as pb;
@@ -33,8 +35,6 @@ use super::quorum::{
     Unanswered,
 };
 use super::trust::View;
-use crate::probe::Reading;
-use crate::probe::detect::PeerFact;
 
 /// Most proposals of one cluster that may be open.
 const PROPOSALS_MAX: i32 = 64;

@@ -14,9 +14,8 @@ use quorate_attest::reading::ReadingNote;
 use quorate_attest::reading::data::DataNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
+use quorate_member::probe::detect::PeerFact;
 use thiserror::Error;
-
-use crate::probe::detect::PeerFact;
 
 /// The agents' last reports on a cluster's members.
 #[derive(Debug, Default)]

@@ -14,6 +14,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::ClusterId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::merkle::{Hash, MAX_PROOF};
+use quorate_member::host::clock::{Clock, Steps};
 use quorate_proto::client::{CallError, Client, LogWatch};
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::watch_log_response::Event;
@@ -23,7 +24,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::backlog::{SHORT, Turns};
 use super::trust::{Advance, Doubted, Growth, Trust, TrustRefused, View};
-use crate::host::clock::{Clock, Steps};
 use crate::journal::{
     Accused, Journal, JournalFault, JournalHalt, JournalHandle, Pinned, Tombstone,
 };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use quorate_attest::charter::{Charter, MemberAddress};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::key::KeyId;
 use quorate_attest::mutant;
@@ -15,16 +15,17 @@ use quorate_attest::reading::ClusterReadings;
 use quorate_attest::reading::data::Era;
 use quorate_attest::remediation::Kind;
 use quorate_attest::watch::HostMode;
+use quorate_member::agent::{AgentFacts, NOT_RUNNING};
+use quorate_member::host::confirmations::{Check, Confirmations, Unreliable};
+use quorate_member::host::last_run::{Ending, LastRun};
+use quorate_member::probe::Reading;
+use quorate_member::service::Service;
 use tokio::sync::watch;
 
 use super::own_health::OwnHealth;
-use crate::host::confirmations::{Check, Confirmations, Unreliable};
-use crate::host::last_run::{Ending, LastRun};
-use crate::host::{arming, stopped};
 use crate::log::trust::View;
-use crate::member::service::Service;
-use crate::probe::Reading;
 use crate::reading::{ChainSight, Readings};
+use crate::state::{arming, stopped};
 
 /// Empty until the agent has started: adapters are built earlier, to check the configuration.
 #[derive(Debug, Clone, Default)]
@@ -65,7 +66,6 @@ impl Drop for Accepting {
     }
 }
 
-const NOT_RUNNING: &str = "the agent is not running";
 /// The time in which a host that has just returned accepts a connection.
 const ROUND_TRIP: Duration = Duration::from_millis(250);
 
@@ -98,11 +98,6 @@ impl AgentState {
     /// Returns the verified log, which is empty outside a running agent.
     pub(crate) fn view(&self) -> View {
         self.log.get().map(|(view, _)| view.borrow().clone()).unwrap_or_default()
-    }
-
-    /// Returns the address that the charter records for a member which has joined or moved.
-    pub(crate) fn address(&self, cluster: &ClusterId, member: &MemberId) -> Option<MemberAddress> {
-        self.view().history()?.charter().member_addresses(cluster).remove(member)
     }
 
     /// Checks that the fence device in `table`, whose `host_key` is `key`, is for the present host of
@@ -185,11 +180,6 @@ impl AgentState {
         self.readings().zip(view.history()).is_some_and(|(readings, log)| readings.has_run(log))
     }
 
-    /// Returns whether the own member's disk was found emptied, rolled back or foreign.
-    pub(crate) fn has_wrong_data(&self) -> bool {
-        self.readings().is_some_and(|readings| readings.known_data().finding.is_some())
-    }
-
     pub(crate) fn adoption(&self) -> Era {
         self.own.borrow().adoption
     }
@@ -220,9 +210,7 @@ impl AgentState {
 
     /// Returns whether this agent is an executor of the decision in the slot.
     pub(crate) fn is_executing(&self) -> bool {
-        let (view, Some(own)) = (self.view(), self.readings()) else { return false };
-        let slot = view.history().and_then(|log| log.cluster(&own.cluster)?.slot());
-        slot.is_some_and(|slot| slot.executors.contains(&own.name))
+        AgentFacts::executed_kind(self).is_some()
     }
 
     /// Notes that a reader that may write has a new result.

@@ -6,9 +6,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_member::primitive::MemberReader;
+use quorate_member::programs::Programs;
+
 use super::agent_state::AgentState;
-use crate::action::{Adapter, MemberReader};
-use crate::member::programs::Programs;
+use crate::action::Adapter;
 
 /// The adapters of this agent that are not capabilities.
 #[derive(Debug, Clone, Default)]

@@ -3,9 +3,5 @@
 
 pub(crate) mod agent_state;
 pub(crate) mod cluster_facts;
-pub(crate) mod followed;
 pub(crate) mod guarded;
-pub(crate) mod lineage;
 pub(crate) mod own_health;
-pub(crate) mod own_ids;
-pub(crate) mod peers;

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use quorate_attest::reading;
 use quorate_attest::reading::health::{Health, MemberCondition, cause};
+use quorate_member::probe::Reading;
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-use crate::probe::Reading;
 
 /// The longest wait for a new classification.
 const RENEW_MAX: Duration = Duration::from_secs(5);

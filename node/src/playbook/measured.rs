@@ -2,12 +2,12 @@
 
 use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
+use quorate_member::primitive::Measure;
 
 use super::read::{ReadResult, SHORTEST, SourceText, condition};
 use super::registry::MEMBER_SIGNAL;
 use super::schema::{self, Text};
 use super::{Check, Comparison, Condition, Matching, Playbook, Signal, Source, TargetKind, Why};
-use crate::action::Measure;
 
 /// The placeholder for the member that a selector is about.
 const MEMBER: &str = "<member>";

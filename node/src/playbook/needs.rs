@@ -2,9 +2,9 @@
 
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Carrier, Parameter, Parameters};
 
 use super::{Beginning, Place, Playbook, PlaybookRefused, Step, Why};
-use crate::action::{Carrier, Parameter, Parameters};
 
 impl Playbook {
     /// Checks that every step sets, or lists under `needs`, the parameters that the log's rules and

@@ -7,12 +7,12 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{AdapterName, ClusterId, Digest, ParamKey, PlaybookId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Finding;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::Suspicion;
 use tokio::sync::watch;
 
 use super::{Condition, Matching, Playbook, Signal, Signals, Source, TargetKind};
-use crate::action::Finding;
-use crate::probe::Reading;
-use crate::probe::detect::Suspicion;
 
 /// The signal that is an agent's own reading of a member.
 pub(super) const MEMBER_SIGNAL: &str = "member";

@@ -11,10 +11,10 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::weigh::{self, Change, Weighed};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
 use quorate_attest::remediation::{Kind, Touch};
+use quorate_member::primitive::{Action, Precondition, Preflight, Unsaved};
 
 use super::Readings;
 use super::one_writer::adds_no_writer;
-use crate::action::{Action, Precondition, Preflight, Unsaved};
 
 /// The names under which this agent's measurements stand beside the signed readings.
 pub(crate) type Names = (Origin, ClusterId, KeyName);

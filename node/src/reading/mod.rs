@@ -12,7 +12,9 @@ use std::sync::Arc;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::data::KnownData;
+pub(crate) use quorate_attest::reading::declared::{BEFORE, declared_loss, ended};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
+use quorate_member::host::clock::Clock;
 use tokio::sync::watch;
 
 pub(crate) use self::chain::{ChainSight, MemberWatch, OtherNodes, follow_chain, is_needed};
@@ -20,10 +22,8 @@ pub(crate) use self::finding::{DiskCheck, check_disk, gate_finding};
 pub(crate) use self::forecast::{Forecast, Names, touch_of};
 pub(crate) use self::memory::{Attempt, Doubt, MemberMemory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
-use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
-pub(crate) use quorate_attest::reading::declared::{BEFORE, declared_loss, ended};
 
 /// An agent's access to the readings of its cluster. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -6,10 +6,11 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, DiskRead, MemberReader, Precondition};
 use quorate_platform::resolve::timeout;
 
 use super::Readings;
-use crate::action::{Action, DiskRead, MemberReader, Precondition, fencing};
+use crate::action::fencing;
 use crate::log::trust::Succession;
 
 const NAME: &str = "one-writer";

@@ -11,5 +11,6 @@ pub(crate) mod named;
 pub(crate) mod operation;
 pub(crate) mod rejoin;
 pub(crate) mod restart;
-mod system;
-pub(crate) mod table;
+pub(crate) mod site;
+pub(crate) mod system;
+pub(crate) mod undo_timer;

@@ -1,7 +1,7 @@
 //! The capability `modes`: `halt`, `throttle`, `quiesce` and `resume`, by configured commands.
 //!
 //! A mode is a state of the guarded system that can be switched on and off, such as "read-only". Its
-//! undo is stored before it is switched on, and with `for-ms` an [undo timer](crate::member::undo_timer) ends
+//! undo is stored before it is switched on, and with `for-ms` an [undo timer](crate::remediations::undo_timer) ends
 //! it. The log refuses `ttl-ms` on these kinds, and its undo would need the agent and a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,18 +12,18 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{
+    Action, Measure, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
+};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
-};
-use crate::host::program::Program;
-use crate::member::site::Site;
-use crate::member::undo_timer::{Undo, UndoFile};
-use crate::member::wait::Wait;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::remediations::named::{OwnTargets, check_name, choose};
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
+use crate::remediations::undo_timer::{Undo, UndoFile};
 
 const MODE: &str = "mode";
 const FOR_MS: &str = "for-ms";
@@ -86,7 +86,10 @@ struct Modes {
     own: OwnTargets,
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let mut modes = BTreeMap::new();
     for (name, config) in table.clone().read::<BTreeMap<String, ModeTable>>()? {
         check_name(&table, &name)?;

@@ -2,10 +2,10 @@
 
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, PrepareRefused};
+use quorate_member::table::{AdapterConfigError, Table};
 
-use super::table::{AdapterConfigError, Table};
-use crate::action::{Action, PrepareRefused};
-use crate::member::site::Site;
+use crate::remediations::site::AgentSite;
 
 /// The longest name of a table, in bytes.
 const NAME_BYTES_MAX: usize = 32;
@@ -48,7 +48,7 @@ pub(crate) struct OwnTargets {
 }
 
 impl OwnTargets {
-    pub(crate) fn of(site: &Site<'_>) -> Self {
+    pub(crate) fn of(site: &AgentSite<'_>) -> Self {
         Self { member: site.member.to_string(), cluster: site.cluster.to_string() }
     }
 

@@ -8,21 +8,22 @@
 //! 4. The verdict comes from comparisons with the witness, never from the step's answer. They are repeated
 //!    until one settles it or the time is over.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::operation::{
+    Comparison, Examined, Found, Operations, OwnActions, Undo, Watch,
+};
+use quorate_member::primitive::step::{Done, Step, StepError};
+use quorate_member::primitive::{
+    Action, Observation, Precondition, Preflight, PrepareRefused, Witness,
+};
+use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
-use crate::action::operation::{Comparison, Examined, Found, Operations, OwnActions, Undo, Watch};
-use crate::action::step::{Done, Step, StepError};
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan,
-    Precondition, Preflight, PrepareRefused, Prepared, Witness,
-};
-use crate::member::wait::Wait;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 
 /// The most time that is kept after a step's end, in which it can still say why it has failed.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -62,22 +63,21 @@ async fn run<F: Future<Output = Result<Done, StepError>>>(
     order.within(order.deadline, work(step)).await.map_or_else(Execution::unknown, Execution::from)
 }
 
-impl OwnActions {
-    /// Returns the procedure that executes these actions.
-    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
-        Arc::new(self)
-    }
+/// The procedure for a system's own actions.
+#[derive(Debug)]
+pub(crate) struct OwnProcedure(pub(crate) OwnActions);
 
+impl OwnProcedure {
     async fn examine(
         &self,
         action: &Action,
         before: Option<&Witness>,
         deadline: Duration,
     ) -> Result<Examined, PrepareRefused> {
-        if !self.kinds.contains(&action.kind) {
+        if !self.0.kinds.contains(&action.kind) {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
-        self.system.examine(action, before, deadline).await
+        self.0.system.examine(action, before, deadline).await
     }
 
     /// Checks that the action is still due, and returns the order for the time that is left.
@@ -98,9 +98,9 @@ impl OwnActions {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for OwnActions {
+impl Adapter for OwnProcedure {
     fn describe(&self) -> Description {
-        Description::judging("", &self.kinds, &[])
+        Description::judging("", &self.0.kinds, &[])
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
@@ -132,7 +132,7 @@ impl Adapter for OwnActions {
             Ok(rest) => rest,
             Err(answer) => return answer,
         };
-        let (system, Prepared { action, witness, .. }) = (&self.system, prepared);
+        let (system, Prepared { action, witness, .. }) = (&self.0.system, prepared);
         let work = |step| async move { system.perform(action, witness, &step).await };
         let Execution { answer, detail } = run(&rest, work).await;
         if !matches!(answer, Answer::Failed | Answer::Unknown) {
@@ -146,13 +146,13 @@ impl Adapter for OwnActions {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        await_effect(&*self.system, &prepared.action, &prepared.witness, deadline).await
+        await_effect(&*self.0.system, &prepared.action, &prepared.witness, deadline).await
     }
 
     async fn clean_up(&self, prepared: &Prepared) {
         // An action with an unmet precondition has never started.
         if prepared.why_not().is_none()
-            && let Err(failure) = self.system.undo(&prepared.action, Undo::Leftovers).await
+            && let Err(failure) = self.0.system.undo(&prepared.action, Undo::Leftovers).await
         {
             let kind = prepared.action.kind;
             tracing::warn!(%failure, %kind, "cannot clean up after an interrupted action");
@@ -160,13 +160,13 @@ impl Adapter for OwnActions {
     }
 
     fn goes_on(&self, _kind: Kind) -> bool {
-        self.goes_on
+        self.0.goes_on
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let (system, action) = (&self.system, &prepared.action);
-        if !self.reversible.contains(&action.kind) {
-            return Execution::refused(self.no_rollback);
+        let (system, action) = (&self.0.system, &prepared.action);
+        if !self.0.reversible.contains(&action.kind) {
+            return Execution::refused(self.0.no_rollback);
         }
         run(order, |step| async move { system.undo(action, Undo::Change(&step)).await }).await
     }

@@ -7,13 +7,21 @@ use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::system::System;
+use quorate_member::primitive::{Action, Observation, Preflight, PrepareRefused};
+use quorate_member::table::{AdapterConfigError, Table};
 
+use super::ban::BanProcedure;
+use super::declare::{Declaration, Restores};
+use super::failover;
+use super::operation::OwnProcedure;
+use super::site::AgentSite;
 use crate::action::role::Roles;
-use crate::action::system::System;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Plan, Preflight,
-    PrepareRefused, Prepared,
+    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Permits, Plan, Prepared,
 };
+use crate::observe::agent_state::AgentState;
 
 #[derive(Debug)]
 struct SystemAdapter {
@@ -21,13 +29,53 @@ struct SystemAdapter {
     procedures: Vec<(Description, Arc<dyn Adapter>)>,
 }
 
-impl System {
-    /// Returns the adapter that executes actions with these primitives.
-    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
-        let described = |procedure: &Arc<dyn Adapter>| (procedure.describe(), procedure.clone());
-        let procedures = self.procedures.iter().map(described).collect();
-        Arc::new(SystemAdapter { system: self, procedures })
+/// Returns the adapter of the system of `table`: the procedure for each group of primitives that it has.
+pub(crate) fn configured(
+    site: &AgentSite<'_>,
+    table: &Table,
+    mut system: System,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let restores = system.alone.as_ref().is_some_and(|it| it.settings.restored_log_bytes.is_some());
+    let restores = if restores { Restores::beside(site, table)? } else { Restores::default() };
+    let mut procedures = own_procedures(&mut system, &site.guarded.agent, site.permits, restores);
+    if let Some(bans) = system.bans.take() {
+        procedures.push(BanProcedure::adapter(bans, Peers::of(site, table)));
     }
+    if let Some(group) = system.replication.take() {
+        procedures.push(failover::promoter(site, table, group)?);
+    }
+    Ok(combine(system, procedures))
+}
+
+/// Returns the adapter for the declaration and the own actions of a system outside any agent.
+pub fn standalone(mut system: System, permits: &Permits) -> Arc<dyn Adapter> {
+    let procedures =
+        own_procedures(&mut system, &AgentState::default(), permits, Restores::default());
+    combine(system, procedures)
+}
+
+fn own_procedures(
+    system: &mut System,
+    agent: &AgentState,
+    permits: &Permits,
+    restores: Restores,
+) -> Vec<Arc<dyn Adapter>> {
+    let mut procedures = Vec::<Arc<dyn Adapter>>::new();
+    if let Some(alone) = system.alone.take() {
+        let (agent, permits) = (agent.clone(), PermitOffers::new(permits.clone()));
+        procedures.push(Arc::new(Declaration { alone, agent, permits, restores, program: None }));
+    }
+    if let Some(actions) = system.actions.take() {
+        procedures.push(Arc::new(OwnProcedure(actions)));
+    }
+    procedures
+}
+
+/// Returns the adapter that has the roles of `system`, and executes with `procedures`.
+pub(super) fn combine(system: System, procedures: Vec<Arc<dyn Adapter>>) -> Arc<dyn Adapter> {
+    let procedures =
+        procedures.into_iter().map(|procedure| (procedure.describe(), procedure)).collect();
+    Arc::new(SystemAdapter { system, procedures })
 }
 
 impl SystemAdapter {

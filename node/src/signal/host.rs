@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use quorate_member::primitive::Measure;
 use quorate_platform::{file, proc};
-
-use crate::action::Measure;
 
 /// The busy and the total time of all processors since boot, in ticks.
 pub(super) type CpuTimes = (u64, u64);

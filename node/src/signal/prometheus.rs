@@ -1,10 +1,10 @@
 //! Instant queries to the Prometheus HTTP API.
 
+use quorate_member::primitive::Measure;
+use quorate_member::transport::HttpAddress;
 use serde_json::Value;
 
-use crate::action::Measure;
 use crate::playbook::number;
-use crate::transport::HttpAddress;
 
 /// Evaluates `query`, which must give a scalar or at most one series. The caller sets the deadline.
 pub(super) async fn query(base: &HttpAddress, query: &str) -> Result<Measure, String> {

@@ -5,17 +5,17 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::id::{AdapterName, MemberId};
+use quorate_member::host::join::join_all;
+use quorate_member::host::simulated;
+use quorate_member::primitive::Measure;
+use quorate_member::probe::{Probe, Reading};
 use quorate_platform::{blocking, file};
 use tokio::time::{Instant, timeout_at};
 
 use super::{host, prometheus};
-use crate::action::Measure;
 use crate::adapters::{AdapterGroup, Adapters, measure_by_command};
 use crate::config::{Config, SignalsConfig};
-use crate::host::join::join_all;
-use crate::host::simulated;
 use crate::playbook::Selector;
-use crate::probe::{Probe, Reading};
 
 /// The time that one source may take.
 const DEADLINE: Duration = Duration::from_secs(4);

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorate_attest::closing::CheckResult;
+use quorate_member::primitive::Measure;
 use tokio::time::Instant;
 
-use crate::action::Measure;
 use crate::playbook::{Criterion, Test, number};
 
 /// The recent history of one value.

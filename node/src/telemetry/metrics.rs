@@ -5,10 +5,10 @@ use std::time::UNIX_EPOCH;
 use metrics::{Label, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use quorate_attest::id::MemberId;
+use quorate_member::probe::Reading;
 
 use super::Telemetry;
 use crate::log::trust::View;
-use crate::probe::Reading;
 
 /// Each metric's name and help. A name that ends in `_total` is a counter.
 #[rustfmt::skip]

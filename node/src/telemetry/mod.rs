@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_member::host::clock::Clock;
+use quorate_member::probe::Reading;
 use quorate_platform::tls::TlsMaterial;
 use tokio::sync::watch;
 
-use crate::host::clock::Clock;
 use crate::journal::JournalHandle;
 use crate::log::link::Link;
 use crate::log::trust::View;
-use crate::probe::Reading;
 
 /// The state that the endpoints report.
 pub(crate) struct Telemetry {

@@ -9,11 +9,10 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
-
-use crate::action::fencing::{LOST_PARAM, TO_PARAM};
-use crate::probe::Reading;
-use crate::probe::detect::Agreement;
-use crate::systems;
+use quorate_member::primitive::failover::{LOST_PARAM, TO_PARAM};
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::Agreement;
+use quorate_systems as systems;
 
 /// The evidence about which agents of a cluster are running.
 #[derive(Debug, Clone, Copy)]

@@ -11,9 +11,9 @@ use quorate_attest::agent_statement::{Fact, FactKind, UNVERSIONED_FACTS_MAX};
 use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_member::probe::Reading;
 
-use crate::host::hold::Standstill;
-use crate::probe::Reading;
+use crate::state::hold::Standstill;
 
 /// An upper bound for an observation's header and its facts `version` and `omitted`.
 const HEADER_BYTES: usize = 700;

@@ -4,16 +4,18 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use quorate_member::host::{ProcessConfig, Supervisor};
+use quorate_member::primitive::ConditionResult;
+use quorate_member::primitive::witness::Measure;
+use quorate_member::probe::Probe;
+use quorate_node::action::Adapter;
+use quorate_node::adapters::{RestartAdapter, kill_orphans};
+
 use crate::common::adapter::{order, prepare};
 use crate::common::program::{exec, quiesce, script};
 use crate::common::{eventually, proposal};
-use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::remediation::Kind;
-use quorate_node::action::witness::Measure;
-use quorate_node::action::{Adapter, ConditionResult};
-use quorate_node::adapters::{RestartAdapter, kill_orphans};
-use quorate_node::host::{ProcessConfig, Supervisor};
-use quorate_node::probe::Probe;
 
 const SOON: Duration = Duration::from_secs(5);
 

@@ -14,6 +14,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Vote, VoteChoice};
+use quorate_member::host::{ProcessConfig, Supervisor};
 use quorate_node::adapters::Adapters;
 use quorate_node::consent::{Consent, Rule};
 use quorate_node::control::Worker;
@@ -21,9 +22,8 @@ use quorate_node::execute::reapply::{self, Checks};
 use quorate_node::execute::undo::Retries;
 use quorate_node::execute::{Settled, undo};
 use quorate_node::gate::stopper::{Brake, Stopper};
-use quorate_node::host::hold::Standstill;
-use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::log::trust::{Anchor, Trust};
+use quorate_node::state::hold::Standstill;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 

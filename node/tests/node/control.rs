@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::log_time::LogTime;
 use quorate_node::control::{Chore, Intent, Question, next};
-use quorate_node::host::hold::{Stage, Standstill};
+use quorate_node::state::hold::{Stage, Standstill};
 use quorate_world::{START_MS, golden, snapshot};
 
 fn folder() -> PathBuf {

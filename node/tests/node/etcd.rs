@@ -11,18 +11,16 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::{GateConfig, ProcessConfig, Supervisor};
+use quorate_member::primitive::{Action, ConditionResult, Precondition, PrepareRefused};
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{
-    Action, Adapter, Carried, ConditionResult, Order, Permits, Precondition, PrepareRefused,
-    Prepared,
-};
-use quorate_node::adapters::ReadmitAdapter;
-use quorate_node::host::{GateConfig, ProcessConfig, Supervisor};
-use quorate_node::systems::etcd::EtcdConfig;
+use quorate_node::action::{Adapter, Carried, Order, Permits, Prepared};
+use quorate_node::adapters::{ReadmitAdapter, standalone};
 use quorate_proto::foreign::etcd as pb;
 use quorate_proto::foreign::etcd::cluster_server::{Cluster, ClusterServer};
 use quorate_proto::foreign::etcd::kv_server::{Kv, KvServer};
 use quorate_proto::foreign::etcd::maintenance_server::{Maintenance, MaintenanceServer};
+use quorate_systems::etcd::EtcdConfig;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
@@ -198,7 +196,7 @@ fn adapter(address: SocketAddr) -> Arc<dyn Adapter> {
         forensic_dir: "/nonexistent/forensic".into(),
         peers: BTreeMap::from([("n2".to_owned(), url.clone()), ("n3".to_owned(), url)]),
     };
-    config.adapter("n1", None, Permits::default()).expect("an adapter")
+    config.system("n1", None).map(|it| standalone(it, &Permits::default())).expect("an adapter")
 }
 
 fn order(deadline: Duration) -> Order {
@@ -247,7 +245,7 @@ async fn a_blocked_store_is_fatal_only_with_peers_and_an_idle_disk() {
             forensic_dir: "/nonexistent/forensic".into(),
             peers: BTreeMap::new(),
         };
-        config.adapter("n1", None, Permits::default()).expect("an adapter")
+        config.system("n1", None).map(|it| standalone(it, &Permits::default())).expect("an adapter")
     };
     let cause = async |adapter: &Arc<dyn Adapter>| {
         let reading = adapter.roles().reader.expect("a reader").read_running(SOON / 2).await;
@@ -291,7 +289,10 @@ async fn a_member_that_denies_its_status_without_a_quorum_is_read_from_its_store
             forensic_dir: "/nonexistent/forensic".into(),
             peers: BTreeMap::new(),
         };
-        let adapter = config.adapter("n1", None, Permits::default()).expect("an adapter");
+        let adapter = config
+            .system("n1", None)
+            .map(|it| standalone(it, &Permits::default()))
+            .expect("an adapter");
         let reading = adapter.roles().reader.expect("a reader").read_running(SOON).await;
         assert_eq!(reading.ok().map(|it| (it.position, it.serving)), expected);
     }
@@ -365,7 +366,8 @@ impl Survivor {
                 .into(),
         };
         let permits = Permits::default();
-        let adapter = config.adapter("n1", Some(supervisor.clone()), permits.clone());
+        let adapter =
+            config.system("n1", Some(supervisor.clone())).map(|it| standalone(it, &permits));
         let survivor = Self { adapter: adapter.expect("an adapter"), base, supervisor, permits };
         survivor.started(1).await;
         survivor
@@ -631,7 +633,7 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
         peers: [("n2".to_owned(), format!("http://{}", serve(StandIn::default()).await))].into(),
     };
     let supervisor = Some(Supervisor::new(process, "c/n1"));
-    let adapter = config.adapter("n1", supervisor, Permits::default());
+    let adapter = config.system("n1", supervisor).map(|it| standalone(it, &Permits::default()));
     let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
     let joiner = adapter.expect("an adapter").roles().joins.expect("it joins");
     let rejoin = ReadmitAdapter::new("n1", gate).joining("etcd".parse().expect("a name"), joiner);
@@ -641,7 +643,7 @@ async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
     let prepared = Prepared {
         plan: plan_of(&"etcd".parse().expect("a name"), &action),
         action,
-        witness: quorate_node::action::witness::Witness::default(),
+        witness: quorate_member::primitive::witness::Witness::default(),
         preconditions: vec![held],
     };
     rejoin.clean_up(&prepared).await;

@@ -5,14 +5,16 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::adapter::{action_with, configured, order, try_prepare};
-use crate::common::program::{exec, quiesce, script};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{DiskRead, PrepareRefused};
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Adapter, DiskRead, PrepareRefused, Prepared};
+use quorate_node::action::{Adapter, Prepared};
 use quorate_node::adapters::{ExecAdapter, ExecConfig};
+
+use crate::common::adapter::{action_with, configured, order, try_prepare};
+use crate::common::program::{exec, quiesce, script};
 
 const SOON: Duration = Duration::from_secs(5);
 

@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter, Carried, Order, Permits, Prepared};
+use quorate_member::primitive::Action;
+use quorate_node::action::{Adapter, Carried, Order, Permits, Prepared};
 use quorate_node::config::{Config, ConfigError};
 
 use crate::common::adapter::{SOON, action_with, order, try_prepare};

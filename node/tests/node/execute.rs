@@ -4,20 +4,21 @@
 use std::fs;
 use std::sync::Arc;
 
-use crate::common::decided_action::{DecidedAction, outcome};
-use crate::common::forks::pause;
-use crate::common::stage::{Behaviour, Stage};
-use crate::common::{instance, name};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
 use quorate_node::execute::Settled;
 use quorate_node::execute::report::{Reporter, Round};
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
+
+use crate::common::decided_action::{DecidedAction, outcome};
+use crate::common::forks::pause;
+use crate::common::stage::{Behaviour, Stage};
+use crate::common::{instance, name};
 
 #[tokio::test]
 async fn a_certified_decision_is_claimed_started_verified_and_reported_once() {

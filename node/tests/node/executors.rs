@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
-use quorate_node::probe::detect::{Agreement, PeerFact};
+use quorate_member::probe::Reading::{self, Down, Unreachable, Up};
+use quorate_member::probe::detect::{Agreement, PeerFact};
 use quorate_node::voter::executors::{Roster, can_perform};
 
 use crate::common::name;

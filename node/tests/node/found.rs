@@ -1,17 +1,18 @@
 //! *authority*, *budget*: what adapters find is opened by automation only as the pinned playbook says, at
 //! one member after the other, and voted on only by who measures the same.
 
-use crate::common::name;
-use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::Finding;
+use quorate_member::primitive::Finding;
+use quorate_member::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::playbook::{Due, Playbook, Registry};
-use quorate_node::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
+
+use crate::common::name;
+use crate::common::world::{CLUSTER, World};
 
 fn cluster() -> ClusterId {
     CLUSTER.parse().expect("a cluster")

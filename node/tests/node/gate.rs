@@ -7,16 +7,17 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::Duration;
 
-use crate::common::test_gate::{GateMode, TestGate};
-use crate::common::world::{World, note_signer};
 use quorate_attest::charter::{Charter, Gate as Fails};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_member::host::Boot;
 use quorate_node::gate::{GateState, NotKnown, Refusal, Start};
-use quorate_node::host::Boot;
 use quorate_node::log::trust::{Anchor, Trust, TrustRefused};
+
+use crate::common::test_gate::{GateMode, TestGate};
+use crate::common::world::{World, note_signer};
 
 const MAX_AGE: Span = Span::from_secs(600);
 

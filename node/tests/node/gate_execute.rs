@@ -5,25 +5,28 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::stage::{Behaviour, Stage};
-use crate::common::stand_in::StandIn;
-use crate::common::test_gate::{GateMode, TestGate, declared, who};
-use crate::common::world::World;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::witness::Witness;
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused,
+};
 use quorate_node::action::plan::Plan;
-use quorate_node::action::witness::Witness;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Permits, Precondition, PrepareRefused, Prepared,
+    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
 use quorate_node::gate::{Allowed, Gatekeeper, GatekeeperContext, Start};
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
 use tokio_util::sync::CancellationToken;
+
+use crate::common::stage::{Behaviour, Stage};
+use crate::common::stand_in::StandIn;
+use crate::common::test_gate::{GateMode, TestGate, declared, who};
+use crate::common::world::World;
 
 /// An adapter as a system with a survivor has it: it offers, and starts the member behind its gate.
 #[derive(Debug, Clone)]

@@ -8,12 +8,13 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::{Action, PrepareRefused};
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Order, Permits, PrepareRefused};
+use quorate_node::action::{Order, Permits};
 use quorate_node::config::Config;
 use quorate_node::gate::{Refusal, join_only};
-use quorate_node::host::launch::Launch;
-use quorate_node::systems::etcd::settings::EtcdSettings;
+use quorate_systems::etcd::settings::EtcdSettings;
 use tokio_util::sync::CancellationToken;
 
 use crate::common::test_gate::{GateMode, TestGate, decision_at};

@@ -5,16 +5,17 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::common::stage::{self, Behaviour};
-use crate::common::stand_in::StandIn;
-use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
 use quorate_node::control::{Memory, Worker};
 use quorate_node::gate::stopper::{Brake, Stopper};
-use quorate_node::host::hold::{Hold, Stage, Standstill, StopDelivery};
 use quorate_node::log::trust::View;
+use quorate_node::state::hold::{Hold, Stage, Standstill, StopDelivery};
 use tokio::sync::{mpsc, watch};
+
+use crate::common::stage::{self, Behaviour};
+use crate::common::stand_in::StandIn;
+use crate::common::world::{CLUSTER, World};
 
 struct HoldRig {
     directory: tempfile::TempDir,

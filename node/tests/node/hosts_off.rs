@@ -13,10 +13,10 @@ use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::execute::{Settled, judge_still_off};
 use quorate_node::gate::Refusal;
-use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::{Anchor, Trust};
 use tempfile::TempDir;
 

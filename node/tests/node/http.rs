@@ -3,13 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::adapter::{SOON, configured, order, prepare};
-use crate::common::decided_action::{DecidedAction, outcome};
-use crate::common::stage::Behaviour;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::witness::Measure;
 use quorate_node::action::Adapter;
-use quorate_node::action::witness::Measure;
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
 use quorate_node::journal::Phase;
@@ -17,6 +14,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
+
+use crate::common::adapter::{SOON, configured, order, prepare};
+use crate::common::decided_action::{DecidedAction, outcome};
+use crate::common::stage::Behaviour;
 
 /// How a server behaves when it is to act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

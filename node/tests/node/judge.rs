@@ -1,16 +1,17 @@
 //! Votes: what an observer's own evidence says of one proposal.
 
-use crate::common::name;
-use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_member::probe::Reading::{self, Down, Unreachable, Up};
+use quorate_member::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::journal::Accused;
 use quorate_node::playbook::Registry;
-use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
-use quorate_node::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
+
+use crate::common::name;
+use crate::common::world::{CLUSTER, World};
 
 const SETTINGS: Settings = Settings { failures: 3, freshness: Span::from_millis(15_000) };
 

@@ -1,8 +1,6 @@
 //! *budget*, as every agent computes it: which attempt is due follows from the pinned playbook and
 //! the verified log, and an observer approves that one and nothing beside it.
 
-use crate::common::world::{CLUSTER, World};
-use crate::common::{name, time};
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::history::{AttemptEnd, History};
 use quorate_attest::id::{ClusterId, KeyName, MemberId, Word};
@@ -12,10 +10,13 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{Agreement, Liveness, PeerFact, Settings, Suspicion};
 use quorate_node::playbook::{Due, Lookup, Playbook, Registry};
-use quorate_node::probe::Reading;
-use quorate_node::probe::detect::{Agreement, Liveness, PeerFact, Settings, Suspicion};
 use quorate_node::voter::vote::{Abstains, Ballot, VoteContext};
+
+use crate::common::world::{CLUSTER, World};
+use crate::common::{name, time};
 
 const SHIPPED: &str = include_str!("../../../deploy/playbooks/s35-node-crash.toml");
 const FRESHNESS: Span = Span::from_secs(15);

@@ -22,13 +22,13 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Vote, VoteChoice};
+use quorate_member::host::clock::Clock;
+use quorate_member::host::{Boot, GateConfig};
 use quorate_node::config::Config;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
 };
 use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::{Boot, GateConfig};
 use quorate_node::log::trust::View;
 use quorate_node::voter::vote::{Guard, GuardError};
 use tokio::sync::watch;

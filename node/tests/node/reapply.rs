@@ -11,11 +11,11 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::reapply::{self, Checks};
 use quorate_node::execute::undo;
 use quorate_node::execute::undo::Retries;
-use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::{Anchor, Trust};
 
 use crate::common::adapter::configured;

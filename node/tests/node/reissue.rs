@@ -3,18 +3,19 @@
 
 use std::fs;
 
-use crate::common::decided_action::{DecidedAction, outcome};
-use crate::common::stage::Behaviour;
-use crate::common::world::{CLUSTER, note_signer};
-use crate::common::{instance, name};
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_member::host::clock::Clock;
 use quorate_node::execute::{Settled, process_nonce};
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
+
+use crate::common::decided_action::{DecidedAction, outcome};
+use crate::common::stage::Behaviour;
+use crate::common::world::{CLUSTER, note_signer};
+use crate::common::{instance, name};
 
 #[tokio::test]
 async fn a_continuation_does_not_start_an_action_that_was_only_accepted() {

@@ -3,22 +3,23 @@
 use std::fs;
 use std::sync::Arc;
 
+use quorate_attest::agent_statement::{Answer, Effect, Report};
+use quorate_attest::leaf::Leaf;
+use quorate_attest::log_time::Span;
+use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
+use quorate_node::execute::report::Reporter;
+use quorate_node::execute::undo::Retries;
+use quorate_node::execute::{Settled, undo};
+use quorate_node::journal::Phase;
+
 use crate::common::decided_action::{DecidedAction, outcome};
 use crate::common::outcomes::effective;
 use crate::common::stage::{Behaviour, Stage, open_journal};
 use crate::common::stand_in::StandIn;
 use crate::common::world::{CLUSTER, World, note_signer};
 use crate::common::{PROCESS, name, time, token};
-use quorate_attest::agent_statement::{Answer, Effect, Report};
-use quorate_attest::leaf::Leaf;
-use quorate_attest::log_time::Span;
-use quorate_attest::number::{DecisionNumber, LeafIndex};
-use quorate_attest::remediation::Kind;
-use quorate_node::execute::report::Reporter;
-use quorate_node::execute::undo::Retries;
-use quorate_node::execute::{Settled, undo};
-use quorate_node::host::clock::Clock;
-use quorate_node::journal::Phase;
 
 /// Two operators give decision 1 up.
 fn abandon(world: &mut World) {

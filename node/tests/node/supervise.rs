@@ -8,10 +8,11 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter, ConditionResult};
+use quorate_member::host::{Found, ProcessConfig, Supervisor};
+use quorate_member::primitive::{Action, ConditionResult};
+use quorate_member::probe::{Presence, Probe, Reading};
+use quorate_node::action::Adapter;
 use quorate_node::adapters::RestartAdapter;
-use quorate_node::host::{Found, ProcessConfig, Supervisor};
-use quorate_node::probe::{Presence, Probe, Reading};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;

@@ -8,10 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::name;
-use crate::common::stage::{Behaviour, FORGED, Target, open_journal};
-use crate::common::stand_in::StandIn;
-use crate::common::world::{CLUSTER, World, note_signer};
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId};
@@ -19,24 +15,27 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::VoteChoice;
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::{Action, Observation, PrepareRefused};
+use quorate_member::probe::Reading::{self, Down, Unreachable, Up};
+use quorate_member::probe::detect::{PeerFact, Settings};
 use quorate_node::action::plan::Plan;
-use quorate_node::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PrepareRefused,
-    Prepared,
-};
+use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
 use quorate_node::adapters::{Adapters, EvidenceCheck};
 use quorate_node::config::Automation;
-use quorate_node::host::clock::Clock;
-use quorate_node::host::hold::{Standstill, StopDelivery};
 use quorate_node::journal::{Accused, JournalHandle};
 use quorate_node::log::quorum::{OpenProposal, Stage as ProposalStage};
 use quorate_node::playbook::Registry;
-use quorate_node::probe::Reading::{self, Down, Unreachable, Up};
-use quorate_node::probe::detect::{PeerFact, Settings};
+use quorate_node::state::hold::{Standstill, StopDelivery};
 use quorate_node::voter::monitor::{Monitor, Seen};
 use quorate_node::voter::vote::Guard;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
+
+use crate::common::name;
+use crate::common::stage::{Behaviour, FORGED, Target, open_journal};
+use crate::common::stand_in::StandIn;
+use crate::common::world::{CLUSTER, World, note_signer};
 
 const SETTINGS: Settings = Settings { failures: 3, freshness: Span::from_millis(15_000) };
 

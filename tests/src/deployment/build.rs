@@ -10,7 +10,7 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
 use quorate_harness::topology::Topology;
-use quorate_node::host::process_marker;
+use quorate_member::host::process_marker;
 use quorate_platform::key_file;
 use quorate_proto::client::Endpoint;
 use toml::Value;

@@ -16,11 +16,11 @@ use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use quorate_core::{Body, Outcome, Rejection};
+use quorate_member::probe::detect::PeerFact;
 use quorate_node::log::quorum::Sightings;
 use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
-use quorate_node::probe::detect::PeerFact;
 use tokio::sync::{Mutex, watch};
 
 use super::replicas::Replicas;

@@ -10,18 +10,19 @@ use quorate_attest::log_time::Span;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_member::probe;
+use quorate_member::probe::detect::Settings;
 use quorate_node::config::Automation;
 use quorate_node::execute::Executor;
 use quorate_node::journal::Accused;
 use quorate_node::log::quorum::{OpenProposal, Stage};
 use quorate_node::playbook::Registry;
-use quorate_node::probe;
-use quorate_node::probe::detect::Settings;
 use quorate_node::voter::monitor::{Monitor, Seen};
 use quorate_node::voter::vote::Guard;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::State::{Lags, Lies, Moved, SignsUnread, Stopped, Unreadable, Works};
 use super::chain_verdict::running_chain;
 use super::replicas::Replicas;
 use super::test_agent::{TestAgent, runtime};
@@ -29,8 +30,6 @@ use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::gates::configure;
 use crate::sim::genesis::{MEMBERS, cluster};
-
-use self::State::{Lags, Lies, Moved, SignsUnread, Stopped, Unreadable, Works};
 
 /// The seconds that the voter gets, which are enough for two checks.
 const SECONDS: u32 = 8;

@@ -9,11 +9,15 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
+use quorate_member::primitive::chain::{
+    Chain, ChainState, Conflict, Peer, Validator, ValidatorName,
+};
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused, Witness,
+};
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Plan, Precondition, PrepareRefused, Prepared, Witness,
+    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
 };
 use quorate_node::execute::Settled;
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{DiskRead, Permits};
+use quorate_member::primitive::DiskRead;
+use quorate_member::probe::Fence;
+use quorate_node::action::Permits;
 use quorate_node::adapters::Adapters;
 use quorate_node::adapters::data::Progress;
 use quorate_node::app::open_checks;
 use quorate_node::config::Config;
-use quorate_node::probe::Fence;
 
 use super::replicas::Replicas;
 use super::stops::real_time;

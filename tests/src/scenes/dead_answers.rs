@@ -4,7 +4,8 @@ use std::net::TcpListener;
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Permits, plan_of};
+use quorate_member::primitive::Action;
+use quorate_node::action::{Permits, plan_of};
 use quorate_node::config::Config;
 
 use super::stops::real_time;

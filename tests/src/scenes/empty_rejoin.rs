@@ -5,9 +5,9 @@ use std::fs;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, ConditionResult};
+use quorate_member::host::GateConfig;
+use quorate_member::primitive::{Action, ConditionResult};
 use quorate_node::adapters::seat_conditions;
-use quorate_node::host::GateConfig;
 
 use super::gates::declare;
 use super::replicas::Replicas;

@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::ClusterId;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
+use quorate_member::host::Boot;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
 use quorate_node::gate::{Gate, GateState, Means, Start};
-use quorate_node::host::Boot;
-use quorate_node::host::clock::Clock;
-use quorate_node::host::launch::Launch;
 use quorate_node::log::trust::Trust;
+use quorate_systems::etcd::profile::start_alone_setting;
 
 use super::replicas::Replicas;
 use crate::impostor::Impostor;
@@ -118,7 +119,7 @@ fn start_forced(replicas: &mut Replicas, member: &str) {
     let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
     let launch = Launch::new(["etcd", "--force-new-cluster"], [], None);
     if gate.decide(Means::Ordinary).is_ok()
-        && matches!(launch.start_alone_setting(&[], true), Ok(None))
+        && matches!(start_alone_setting(&launch, &[], true), Ok(None))
     {
         replicas.checkers.see(&Event::MemberStarted { member, alone: true, at_ms: now.get() });
     }

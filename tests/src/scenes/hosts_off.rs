@@ -9,12 +9,12 @@ use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_coordinator::signer::floor::HeadFloor;
+use quorate_member::host::{GateConfig, Place};
 use quorate_node::action::Permits;
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
 use quorate_node::execute::{judge_hosts_off, judge_still_off};
 use quorate_node::gate::{Known, Who, judge_alone, judge_start};
-use quorate_node::host::{GateConfig, Place};
 use quorate_node::log::trust::{Anchor, Trust};
 use quorate_world::{CLUSTER, NETWORK, World};
 

@@ -21,12 +21,12 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
+use quorate_member::host::clock::Clock;
 use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
     report_roster,
 };
 use quorate_node::gate::{Gate, Means};
-use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::View;
 use quorate_node::voter::vote::Guard;
 use tokio::sync::watch;

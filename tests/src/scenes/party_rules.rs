@@ -15,9 +15,9 @@ use quorate_attest::operator_statement::{Automation, Pause, Scope};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::playbook::Registry;
-use quorate_node::probe::Reading;
-use quorate_node::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::voter::vote::VoteContext;
 use quorate_world::agent_secret;
 

@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, DiskRead, Opening};
+use quorate_node::action::Permits;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, DiskRead, Opening, Permits};
-use quorate_node::adapters::Adapters;
+use quorate_node::adapters::{Adapters, standalone};
 use quorate_node::config::Config;
-use quorate_node::systems::etcd::EtcdConfig;
+use quorate_systems::etcd::EtcdConfig;
 use tokio::sync::watch;
 
 use super::checks::TABLES;
@@ -85,7 +86,10 @@ pub(super) fn etcd_disks(_: Seed) -> Vec<String> {
         let url = "http://127.0.0.1:1".to_owned();
         let config = EtcdConfig { url, data_dir, forensic_dir, peers: [].into() };
         let disk = real_time().block_on(async {
-            let etcd = config.adapter("n1", None, Permits::default()).expect("etcd");
+            let etcd = config
+                .system("n1", None)
+                .map(|it| standalone(it, &Permits::default()))
+                .expect("etcd");
             etcd.roles().reader.expect("a reader").read_disk(DiskRead::Whole, SOON).await
         });
         let class = known.classify(&"kv".parse().expect("a name"), disk.as_ref().ok());

@@ -8,12 +8,12 @@ use quorate_attest::number::FencingToken;
 use quorate_attest::reading::data::Era;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
+use quorate_member::host::{GateConfig, Place};
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, Means, accept_disk, forecast_start, join_only};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::launch::Launch;
-use quorate_node::host::{GateConfig, Place};
-use quorate_node::systems::etcd::settings::EtcdSettings;
+use quorate_systems::etcd::settings::EtcdSettings;
 
 use super::checks::TABLES;
 use super::gates::{declare, learn};

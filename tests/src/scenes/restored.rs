@@ -7,10 +7,10 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
 use quorate_node::gate::{Gate, Means};
-use quorate_node::host::clock::Clock;
 use quorate_node::log::trust::{Accounts, Anchor, Testimony, Trust};
 use quorate_world::{World, agent_secret, note_signer};
 

@@ -4,9 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{DiskRead, Permits};
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::DiskRead;
+use quorate_node::action::Permits;
 use quorate_node::config::Config;
-use quorate_node::host::launch::Launch;
 
 use super::readers::{KILLED, write};
 use super::replicas::Replicas;

@@ -5,8 +5,8 @@ use quorate_attest::id::Digest;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
 use quorate_node::gate::{Gate, Means};
-use quorate_node::host::clock::Clock;
 
 use super::gates::learn;
 use super::replicas::Replicas;

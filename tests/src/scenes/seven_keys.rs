@@ -7,9 +7,9 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::playbook::Registry;
-use quorate_node::probe::Reading;
-use quorate_node::probe::detect::{Agreement, Liveness, Settings};
 use quorate_node::voter::vote::{Ballot, Ground, VoteContext};
 
 use super::replicas::Replicas;

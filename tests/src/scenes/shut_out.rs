@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Cause, ClusterReport, MemberReport, Seat};
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
 use quorate_node::config::Config;
 use quorate_node::gate::Gate;
 use quorate_node::gate::stopper::Marker;
-use quorate_node::host::clock::Clock;
-use quorate_node::host::identity::HostIdentity;
-use quorate_node::host::launch::Launch;
+use quorate_node::state::identity::HostIdentity;
 use quorate_world::{World, note_signer};
 
 use super::gates::learn;

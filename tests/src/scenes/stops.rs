@@ -8,12 +8,14 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter as _, plan_of};
+use quorate_member::host::launch::Launch;
+use quorate_member::host::{ProcessConfig, Supervisor};
+use quorate_member::primitive::Action;
+use quorate_node::action::{Adapter as _, plan_of};
 use quorate_node::adapters::RestartAdapter;
 use quorate_node::config::Config;
 use quorate_node::gate::stopper::Brake;
-use quorate_node::host::launch::Launch;
-use quorate_node::host::{ProcessConfig, Supervisor};
+use quorate_systems::directory::check_data_directory;
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
@@ -129,9 +131,9 @@ pub(super) fn lost_flags(_: Seed) -> Vec<String> {
     let folder = tempfile::tempdir().expect("a folder");
     let (own, other) = (folder.path().join("own"), folder.path().join("default"));
     let start = |directory| Launch::new(["etcd"], [("ETCD_DATA_DIR".into(), directory)], None);
-    start(own.clone().into()).check_data_directory(&own).expect("it starts on its own data");
+    check_data_directory(&start(own.clone().into()), &own).expect("it starts on its own data");
     let wrong = "one-survivor: etcd starts on an empty directory that the gate does not know";
-    let passes = start(other.into()).check_data_directory(&own).is_ok();
+    let passes = check_data_directory(&start(other.into()), &own).is_ok();
     passes.then(|| wrong.to_owned()).into_iter().collect()
 }
 

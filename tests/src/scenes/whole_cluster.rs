@@ -12,17 +12,20 @@ use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
-use quorate_node::action::role::{Roles, Starts};
-use quorate_node::action::starts::StartProfile;
+use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::{
+    Action, ConditionResult, MemberReader, Observation, Precondition, Preflight, PrepareRefused,
+    Witness,
+};
+use quorate_member::probe;
+use quorate_member::probe::detect::PeerFact;
+use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, MemberReader,
-    Observation, Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
+    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
 };
 use quorate_node::execute::Settled;
 use quorate_node::execute::report::Outcome;
 use quorate_node::journal::JournalHandle;
-use quorate_node::probe;
-use quorate_node::probe::detect::PeerFact;
 use tokio::sync::watch;
 
 use super::replicas::Replicas;

@@ -5,10 +5,10 @@ use std::fs;
 
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack, Unread};
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
 use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, Gate, Means, Refusal, accept_disk, join_only};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
 
 use super::gates::learn;

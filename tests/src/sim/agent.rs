@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use quorate_attest::id::JournalInstance;
 use quorate_attest::log_time::Span;
+use quorate_member::host::clock::Clock;
 use quorate_node::action::{Adapter, Permits};
 use quorate_node::adapters::Adapters;
 use quorate_node::app::Environment;
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, Owner};
 use quorate_node::{Agent, Config};
 use quorate_platform::identity::Role;

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_node::probe::Reading;
+use quorate_member::probe::Reading;
 
 use super::operating_system::{Command, Members, Status};
 use super::stage::Stage;

@@ -11,13 +11,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::plan::Plan;
-use quorate_node::action::role::{ClusterView, Roles};
-use quorate_node::action::witness::{Measure, Witness};
-use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Precondition, PrepareRefused, Prepared,
+use quorate_member::primitive::cluster::ClusterView;
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
+use quorate_node::action::plan::Plan;
+use quorate_node::action::role::Roles;
+use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
 use tokio::sync::Mutex;
 
 use crate::seed::Seed;

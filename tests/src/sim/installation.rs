@@ -6,10 +6,10 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::key::{NoteSigner, SecretKey};
 use quorate_attest::signed::Signed;
+use quorate_member::host::clock::Clock;
 use quorate_node::Config;
 use quorate_node::app::Environment;
 use quorate_node::execute::nonce_under;
-use quorate_node::host::clock::Clock;
 use quorate_platform::key_file;
 use quorate_proto::client::{Client, ClientOptions};
 

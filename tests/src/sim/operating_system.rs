@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::simulated::{self, Callers, Line, Machine};
-use quorate_node::probe::Reading;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::simulated::{self, Callers, Line, Machine};
+use quorate_member::probe::Reading;
 use quorate_proto::client::Io;
 use tokio::io::{AsyncRead as _, AsyncWrite as _, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;

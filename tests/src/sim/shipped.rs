@@ -1,8 +1,8 @@
 //! The defaults that the real `quorate init` writes.
 
 use quorate_attest::charter::Charter;
+use quorate_member::probe::ProbeConfig;
 use quorate_node::Config;
-use quorate_node::probe::ProbeConfig;
 use tempfile::TempDir;
 
 use super::genesis::{CLUSTER, MEMBERS};

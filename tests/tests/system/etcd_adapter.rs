@@ -9,11 +9,13 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::{ProcessConfig, Supervisor};
+use quorate_member::primitive::{Action, DiskRead};
+use quorate_member::probe::{Probe, Reading};
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Adapter, DiskRead, Order, Permits, Prepared};
-use quorate_node::host::{ProcessConfig, Supervisor};
-use quorate_node::probe::{Probe, Reading};
-use quorate_node::systems::etcd::EtcdConfig;
+use quorate_node::action::{Adapter, Order, Permits, Prepared};
+use quorate_node::adapters::standalone;
+use quorate_systems::etcd::EtcdConfig;
 use quorate_tests::etcd::{self, Seat, process_of};
 use quorate_tests::process::Process;
 use quorate_tests::scenario::WITHIN;
@@ -59,7 +61,8 @@ impl Stage {
         let supervisor = Supervisor::new(process, &format!("adapter-{first}/n1"));
         let config = config_of(&seats[0], &seats[1..], root.path());
         let permits = Permits::default();
-        let adapter = config.adapter("n1", Some(supervisor.clone()), permits);
+        let adapter =
+            config.system("n1", Some(supervisor.clone())).map(|it| standalone(it, &permits));
         let mut members: Vec<Process> = seats[1..3]
             .iter()
             .map(|seat| process_of(seat, &seat.command(&voters, "new")))
@@ -408,7 +411,10 @@ async fn a_learner_is_alive_and_has_a_witness() {
     let stage = Stage::start().await;
     let (url, seat) = (stage.seats[0].client_url(), &stage.seats[3]);
     let config = config_of(seat, &stage.seats[..3], stage.root.path());
-    let adapter = config.adapter("n4", None, Permits::default()).expect("an adapter");
+    let adapter = config
+        .system("n4", None)
+        .map(|it| standalone(it, &Permits::default()))
+        .expect("an adapter");
     let seats: Vec<&Seat> = stage.seats.iter().collect();
     let mut learner = process_of(seat, &seat.command(&seats, "existing"));
     // Before it is added, the cluster turns it away.
@@ -437,7 +443,10 @@ async fn a_learner_is_alive_and_has_a_witness() {
 
     // No proposal can name a learner that the charter lacks.
     let config = config_of(&stage.seats[0], &stage.seats[1..3], stage.root.path());
-    let adapter = config.adapter("n1", None, Permits::default()).expect("an adapter");
+    let adapter = config
+        .system("n1", None)
+        .map(|it| standalone(it, &Permits::default()))
+        .expect("an adapter");
     let add = action(Kind::AddMember, "member:n5", &["peer-url http://127.0.0.1:1"]);
     let plan = plan_of(&"etcd".parse().expect("a name"), &add);
     let prepared = adapter.prepare(&add, &plan, WITHIN).await.expect("a preflight");

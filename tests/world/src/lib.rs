@@ -1,6 +1,7 @@
 //! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
 pub mod golden;
+pub mod load;
 mod restore;
 pub mod snapshot;
 pub mod state_file;

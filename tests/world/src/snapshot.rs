@@ -15,8 +15,8 @@ use quorate_node::control::snapshot::{
     Answers, Chore, HeadFacts, Joiner, ListFacts, LogFacts, OpenFacts, OpenStart, OrderFacts,
     SlotFacts, Snapshot, StartFacts, TurnFacts,
 };
-use quorate_node::host::hold::{Hold, Stage, Standstill, StopDelivery};
 use quorate_node::journal::Phase;
+use quorate_node::state::hold::{Hold, Stage, Standstill, StopDelivery};
 
 use crate::{CLUSTER, START_MS};
 

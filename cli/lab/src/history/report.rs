@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use quorate_node::systems::system_file::SystemFile;
 use quorate_proto::shell;
+use quorate_systems::system_file::SystemFile;
 use serde::Serialize;
 
 use super::violation::{Part, Requirement, Violation};

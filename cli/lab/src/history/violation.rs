@@ -1,8 +1,8 @@
 //! The ways in which a history fails.
 
 use quorate_attest::remediation::Kind;
-use quorate_node::systems::system_file::SystemFile;
 use quorate_ops::failure::Failure;
+use quorate_systems::system_file::SystemFile;
 use serde::Serialize;
 
 /// The result of a step.

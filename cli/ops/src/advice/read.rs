@@ -13,7 +13,6 @@ use quorate_attest::position::Position;
 use quorate_attest::reading::{Cause, ClusterReadings, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::systems;
 use quorate_proto::client::Route;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
@@ -24,6 +23,7 @@ use quorate_proto::pb::v1::{
 use quorate_proto::planner::{
     Answers, ClusterState, Renderer, Service, System, VerifiedLog, last_readings,
 };
+use quorate_systems as systems;
 
 use super::restriction::restrictions;
 use crate::audit::export_to;

@@ -11,7 +11,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::number::Epoch;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::Class;
-use quorate_node::systems;
+use quorate_systems as systems;
 use serde::Serialize;
 
 use super::{Deployment, Patience};

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use quorate_attest::id::{AdapterName, MemberId};
+use quorate_member::host::launch::Launch;
+use quorate_member::probe::Probe;
+use quorate_member::profile::{Flags, Profile, Template, gated_command};
 use quorate_node::adapters::unknown_adapter;
-use quorate_node::host::launch::Launch;
 use quorate_node::playbook::Playbook;
-use quorate_node::probe::Probe;
-use quorate_node::profile::{Flags, Profile, Template, gated_command};
-use quorate_node::systems;
+use quorate_systems as systems;
 
 use super::{Addresses, Member, PinnedPlaybook};
 use crate::failure::Failure;

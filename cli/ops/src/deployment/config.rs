@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_attest::charter::CoordinatorAddress;
 use quorate_attest::id::ClusterId;
-use quorate_node::profile::{array, quoted};
+use quorate_member::profile::{array, quoted};
 
 use super::{Addresses, Deployment, HostPort, Member, RaftTimes};
 

@@ -27,8 +27,8 @@ use std::path::PathBuf;
 use quorate_attest::charter::{BudgetLine, ClassLine, RuleLine};
 use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
 use quorate_attest::log_time::Span;
+pub use quorate_member::profile::{HostPort, parse_host};
 use quorate_node::playbook::Playbook;
-pub use quorate_node::profile::{HostPort, parse_host};
 
 pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
 pub(crate) use cluster::any_of;

@@ -1,6 +1,6 @@
-//! The parts of a guarded system's configuration. Each system's template is in `quorate_node::systems`.
+//! The parts of a guarded system's configuration. Each system's template is in `quorate_systems`.
 
-pub use quorate_node::profile::{
+pub use quorate_member::profile::{
     Access, Auth, BackupStore, Device, Identity, Include, SETUP_FILE, Start, SystemMember,
     Validator,
 };

@@ -381,7 +381,7 @@ fn not_said(proposal: &Proposal, charter: &Charter) -> Vec<String> {
     let read = carrier.parameters.of(proposal.kind, &proposal.param);
     let required = read.filter(|one| one.required);
     let missing = required.filter(|one| proposal.params(one.name).next().is_none());
-    let line = |one: &quorate_node::action::Parameter| {
+    let line = |one: &quorate_member::primitive::Parameter| {
         format!(
             "{} cannot prepare it without --param {}=… ({})",
             carrier.name, one.name, one.meaning

@@ -11,7 +11,7 @@ use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_core::Ledger;
-use quorate_node::systems;
+use quorate_systems as systems;
 
 use super::forecast::Forecast;
 use super::host::refused;

@@ -545,7 +545,7 @@ fn invalid(error: impl Display) -> Failure {
 /// Gives a new cluster a `min-healthy` of a majority. A BFT cluster relies on its quorum floor instead,
 /// which weighs voting power, and its `ban-cap` follows f unless the operators have chosen another.
 fn add_floors(charter: &mut Charter, cluster: &ClusterId) -> Result<(), Failure> {
-    charter.set_independent(quorate_node::systems::is_independent);
+    charter.set_independent(quorate_systems::is_independent);
     let is_bft = charter.quorum_kind(cluster) == QuorumKind::Bft;
     // Without a line of its own, it would take over the first cluster's.
     let least = if is_bft { 1 } else { charter.members(cluster).count() / 2 + 1 };

@@ -299,7 +299,7 @@ impl<'a> Issuer<'a> {
                  tls.pem and ca.pem of the members' authority into {}/ in its agent's folder",
                 line.member,
                 folder.display(),
-                quorate_node::profile::MEMBER_TLS
+                quorate_member::profile::MEMBER_TLS
             ));
             return Ok(None);
         }

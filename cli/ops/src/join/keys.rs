@@ -8,7 +8,7 @@ use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_node::host::is_locked;
+use quorate_member::host::is_locked;
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;

@@ -10,8 +10,8 @@ use quorate_attest::proposal::{Param, Proposal, TTL_PARAM};
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
 use quorate_attest::watch::{attestation, kept_out};
+use quorate_member::probe::detect::Agreement;
 use quorate_node::action::plan::plan;
-use quorate_node::probe::detect::Agreement;
 use quorate_node::voter::executors::Roster;
 use quorate_proto::error_code::ErrorCode;
 

@@ -23,11 +23,11 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_node::execute::preflight::left_behind;
-use quorate_node::systems;
 use quorate_node::voter::vote::Guard;
 use quorate_proto::cost::UNIT_CHECK;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, SubmitOverrideRequest};
+use quorate_systems as systems;
 use serde::{Deserialize, Serialize};
 
 use super::ballot::{self, Ballot, from_text, parse_note, to_text};

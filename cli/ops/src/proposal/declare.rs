@@ -4,9 +4,9 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
-use quorate_node::systems;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::Fact;
+use quorate_systems as systems;
 
 use crate::failure::Failure;
 use crate::proposal::Draft;

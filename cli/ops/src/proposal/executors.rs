@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
+use quorate_member::probe::detect::Agreement;
 use quorate_node::log::link::peer_fact;
-use quorate_node::probe::detect::Agreement;
 use quorate_node::voter::executors::Roster;
 use quorate_proto::pb::v1::{Consistency, ListAgentsRequest};
 use quorate_proto::planner::START_AGENT;

@@ -3,7 +3,8 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
-use quorate_node::action::{Action, plan_of};
+use quorate_member::primitive::Action;
+use quorate_node::action::plan_of;
 
 use crate::failure::Failure;
 use crate::proposal::Draft;

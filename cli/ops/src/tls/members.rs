@@ -7,7 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::id::{ClusterId, NetworkName};
-use quorate_node::profile::MEMBER_TLS;
+use quorate_member::profile::MEMBER_TLS;
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;

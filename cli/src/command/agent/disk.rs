@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::remediation::Touch;
+use quorate_member::host::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{ACCEPTED_FOR, ACCEPTED_LOG, Gate, accept_disk, read_disk_for_root};
-use quorate_node::host::clock::Clock;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;

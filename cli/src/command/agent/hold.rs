@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_attest::remediation::Touch;
+use quorate_member::host::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{
     Answered, AskFailed, Gate, Progress, ask_hold, ask_release, ask_standing,
 };
-use quorate_node::host::clock::Clock;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::signing;

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::launch::Launch;
 use quorate_node::config::{Config, MemberService};
 use quorate_node::gate::{Gate, Means, Refusal};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::launch::Launch;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;

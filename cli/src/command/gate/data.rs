@@ -4,8 +4,8 @@ use quorate_attest::reading::data::DiskClass;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, WrongData};
-use quorate_node::systems;
 use quorate_ops::failure::Failure;
+use quorate_systems as systems;
 
 use super::{closed, rejoin};
 

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use quorate_attest::id::{AdapterName, ClusterId};
-use quorate_node::profile::{Flags, MAKE_CERTIFICATES};
-use quorate_node::systems;
-use quorate_node::systems::system_file::{self, SystemFile};
+use quorate_member::profile::{Flags, MAKE_CERTIFICATES};
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
+use quorate_systems as systems;
+use quorate_systems::system_file::{self, SystemFile};
 
 use super::system::SystemArgs;
 

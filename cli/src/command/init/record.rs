@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::redact;
-use quorate_node::systems::system_file::{self, SystemFile};
 use quorate_ops::deployment::{HostPort, NamedMember, check_cluster, member_endpoint};
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::join::{Cluster, Place, Query};
+use quorate_systems::system_file::{self, SystemFile};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ClusterArgs;

@@ -239,7 +239,7 @@ mod tests {
         // `Flags` names each flag after its field.
         let fields = command.get_arguments().map(|it| it.get_id().as_str().replace('_', "-"));
         let known: Vec<String> = fields.map(|field| format!("--{field}")).collect();
-        for flag in quorate_node::systems::profiles().flat_map(|it| it.flags.iter()) {
+        for flag in quorate_systems::profiles().flat_map(|it| it.flags.iter()) {
             assert!(known.iter().any(|it| it == flag), "{flag} is not in {known:?}");
         }
     }

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
 use quorate_lab::rehearsal::{self, Rights};
+use quorate_member::host::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::drill::recovery::Outcome;
 use quorate_node::gate::Gate;
-use quorate_node::host::clock::Clock;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::arm;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_harness::poll;
 use quorate_harness::process::Daemon;
-use quorate_node::probe::{Probe, Reading};
+use quorate_member::probe::{Probe, Reading};
 use rustix::process::Signal;
 
 use crate::support::command;

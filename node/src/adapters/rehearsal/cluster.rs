@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use quorate_attest::reading::{ClusterReadings, Reading};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, Precondition, Preflight};
 use quorate_platform::resolve::timeout;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::{Rehearsal, action};
-use crate::action::{Action, Precondition, Preflight};
 use crate::reading::{Forecast, adds_no_writer, restarts_no_writer};
 use crate::remediations::data::Backup;
 
@@ -69,7 +69,7 @@ impl Rehearsal<'_> {
     /// Warns if the restore of `backup` would be refused, because it would start as a second writer.
     pub(crate) async fn restore_beside_writer(&self, backup: &Backup) -> Option<HostCheck> {
         // A system that is restored as a whole has no such restore.
-        let declaration = crate::systems::declaration(self.system.as_str());
+        let declaration = quorate_systems::declaration(self.system.as_str());
         if declaration.is_some_and(|it| it.backup_method.is_some()) {
             return None;
         }

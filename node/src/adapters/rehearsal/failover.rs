@@ -3,11 +3,12 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{ClusterReadings, Role};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
+use quorate_member::primitive::failover::{GATE_PARAM, TO_PARAM};
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
 
 use super::{Rehearsal, checks};
-use crate::action::fencing::{GATE_PARAM, TO_PARAM};
-use crate::action::{Action, Adapter};
+use crate::action::Adapter;
 
 const NAME: &str = "failover";
 const NO_DEVICES: &str = "[adapter.fence] has no devices, so a lost primary is replaced only after \

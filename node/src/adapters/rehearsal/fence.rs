@@ -1,10 +1,10 @@
 //! Checks the fence devices of the other members' hosts.
 
 use quorate_attest::id::MemberId;
+use quorate_member::host::join::join_all;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
-use crate::host::join::join_all;
 
 const NAME: &str = "fence";
 const REPAIR: &str = "repair the device or its options in [adapter.fence.devices]; until then, two \

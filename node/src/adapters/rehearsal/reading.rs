@@ -1,11 +1,11 @@
 //! Reads this agent's member as a recovery would: while it runs, and from its disk.
 
+use quorate_member::host::patience;
+use quorate_member::primitive::{DiskError, DiskRead, MemberReader, PREFLIGHT_MAX};
+use quorate_member::probe;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
-use crate::action::{DiskError, DiskRead, MemberReader, PREFLIGHT_MAX};
-use crate::host::patience;
-use crate::probe;
 
 const FIX: &str = "correct this on the member's host; until then a recovery cannot state its loss";
 

@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::alone::Footprint;
+use quorate_member::primitive::{FileGroup, PREFLIGHT_MAX};
+use quorate_member::text::list;
 use quorate_proto::pb::v1::HostCheck;
+use quorate_systems as systems;
 use rustix::fs::{Access, access};
 use rustix::net::{AddressFamily, SocketFlags, SocketType, socket_with};
 
 use super::Rehearsal;
-use crate::action::alone::Footprint;
-use crate::action::{FileGroup, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
-use crate::member::text::list;
-use crate::systems;
 
 const NAME: &str = "rights";
 

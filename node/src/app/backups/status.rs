@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorate_attest::log_time::LogTime;
+use quorate_member::host::clock::Clock;
 use quorate_proto::pb::v1::{BackupStatus, HostCheck};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::RETRY;
-use crate::host::clock::Clock;
 use crate::log::link::Link;
 use crate::observe::agent_state::AgentState;
 use crate::remediations::data::{Backup, BackupError, BackupState, Backups};

@@ -6,18 +6,18 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::remediation::{Kind, Touch};
+use quorate_member::host::volume::Volume;
+use quorate_member::host::{certificate, patience};
+use quorate_member::primitive::{FileGroup, Symptom};
+use quorate_member::probe::Probe;
+use quorate_member::service::Manager;
 use quorate_platform::blocking;
+use quorate_systems as systems;
 use tokio::sync::watch;
 
-use crate::action::{FileGroup, Symptom};
 use crate::adapters::Adapters;
 use crate::gate::loss::ask_in_agent;
-use crate::host::volume::Volume;
-use crate::host::{certificate, patience};
-use crate::member::service::Manager;
 use crate::observe::own_health::OwnRead;
-use crate::probe::Probe;
-use crate::systems;
 
 /// The pause between two searches. One may start programs and connect to peers.
 const SEARCH_EVERY: Duration = Duration::from_secs(4);

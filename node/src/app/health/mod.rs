@@ -20,6 +20,11 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::{Health, MemberCondition, Peer, Trouble, cause};
 use quorate_attest::reading::{self, Role};
 use quorate_attest::start::StartKind;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::last_run::LastRun;
+use quorate_member::host::patience;
+use quorate_member::probe::{Probe, Reading};
+use quorate_member::service::Manager;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -30,13 +35,8 @@ use self::work::{Subject, Work};
 use super::stops::Stops;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::clock::Clock;
-use crate::host::held::{self, HeldFile};
-use crate::host::last_run::LastRun;
-use crate::host::patience;
-use crate::member::service::Manager;
 use crate::observe::own_health::{Inputs, OwnRead, Probed};
-use crate::probe::{Probe, Reading};
+use crate::state::held::{self, HeldFile};
 
 /// The longest pause between two looks. A probe that has another result ends it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

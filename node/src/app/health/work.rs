@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_member::host::activity::Sample;
+use quorate_member::host::patience;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-
-use crate::host::activity::Sample;
-use crate::host::patience;
 
 /// A sample that takes longer is itself waiting for the member's disk.
 const SAMPLE_MAX: Duration = Duration::from_secs(1);
@@ -41,7 +40,7 @@ impl Work {
     /// Takes a sample. A stalled disk blocks at most one thread.
     pub(super) async fn sample(&mut self, subject: Subject) {
         // A simulated member has no process to sample.
-        if self.pending.is_empty() && crate::host::simulated::machine().is_none() {
+        if self.pending.is_empty() && quorate_member::host::simulated::machine().is_none() {
             let last = self.last.take();
             self.pending.spawn_blocking(move || {
                 let Subject { main, directory, agent_dir, silence, ports } = subject;

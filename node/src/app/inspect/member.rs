@@ -2,17 +2,17 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_member::forensic::share_a_volume;
+use quorate_member::host::certificate;
+use quorate_member::host::volume::Volume;
+use quorate_member::primitive::FileGroup;
 use quorate_platform::blocking;
 use quorate_proto::inspection;
 use quorate_proto::pb::v1::HostCheck;
 
-use crate::action::FileGroup;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::forecast_start;
-use crate::host::certificate;
-use crate::host::volume::Volume;
-use crate::member::forensic::share_a_volume;
 
 /// A volume with a smaller share of free space or inodes is a warning.
 const FREE_WARNING_PERCENT: u64 = 10;

@@ -1,12 +1,12 @@
 //! Keeps the member stopped while it is tombstoned, isolated or held (*dead-stays-dead*), and takes a hold through
-//! its [stages](crate::host::hold).
+//! its [stages](crate::state::hold).
 
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 
 use super::Intent;
 use crate::control::snapshot::Snapshot;
-use crate::host::hold::{Hold, Stage, Standstill};
+use crate::state::hold::{Hold, Stage, Standstill};
 
 impl Snapshot {
     /// Returns whether a hold keeps this agent from starting actions. That of a dead member does not, because

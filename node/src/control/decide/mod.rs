@@ -12,7 +12,7 @@ mod starts;
 use quorate_attest::id::Digest;
 
 use super::snapshot::{Chore, Question, Snapshot};
-use crate::host::hold::{Stage, Standstill};
+use crate::state::hold::{Stage, Standstill};
 
 /// One step of a round.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use quorate_attest::remediation::Kind;
 
 use super::Intent;
 use crate::control::snapshot::{OrderFacts, Question, Snapshot};
-use crate::host::hold::{Hold, Stage};
 use crate::journal::Phase;
+use crate::state::hold::{Hold, Stage};
 
 const HELD_FOR_ANOTHER: &str = "its member is held stopped for a start or declaration that is open";
 

@@ -12,7 +12,7 @@ use quorate_attest::remediation::Kind;
 
 use super::Intent;
 use crate::control::snapshot::{Chore, OpenStart, Question, Snapshot, StartFacts, TurnFacts};
-use crate::host::hold::Stage;
+use crate::state::hold::Stage;
 
 /// The time for which a hold outlasts its proposal. A decision reaches this agent only once it is
 /// certified, and a stop that is withdrawn before that voids it.

@@ -18,11 +18,13 @@ use quorate_attest::reading::{ClusterReadings, ReadingNote};
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
+use quorate_member::host::clock::span;
+use quorate_member::primitive::{self, Action, ConditionResult, PrepareRefused};
 use quorate_proto::cost::UNIT_CHECK;
+use quorate_systems as systems;
 
 use super::{requests, start};
-use crate::action::plan;
-use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
+use crate::action::{measure_preflight, plan, plan_of};
 use crate::adapters::Adapters;
 use crate::consent::{Facts, Refusal};
 use crate::execute::hosts_off::ask_about_attested;
@@ -30,10 +32,8 @@ use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
 use crate::gate::grounds::Statements;
 use crate::gate::loss::{can_start_again, read_unless_current};
-use crate::host::arming::NOT_ARMED;
-use crate::host::clock::span;
 use crate::reading::{Forecast, Readings, touch_of};
-use crate::systems;
+use crate::state::arming::NOT_ARMED;
 
 const CONSENT_CHECK: &str = "consent";
 
@@ -63,7 +63,7 @@ impl Measurer {
         let charter = history.charter();
         let (mut measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
             Ok(measured) => (measured, Vec::new()),
-            Err(check) => (action::Preflight::default(), vec![check]),
+            Err(check) => (primitive::Preflight::default(), vec![check]),
         };
         match Box::pin(self.ask_owner(charter, proposal, purpose)).await {
             Ok(warning) => drop(measured.warnings.splice(0..0, warning)),
@@ -167,7 +167,7 @@ impl Measurer {
         charter: &Charter,
         proposal: &Proposal,
         purpose: Purpose,
-    ) -> Result<action::Preflight, Check> {
+    ) -> Result<primitive::Preflight, Check> {
         let refused = |why: String| Check::new(CheckResult::Failed, REQUEST_CHECK, &why);
         if !self.adapters.agent().is_armed() {
             return Err(Check::new(CheckResult::Unknown, "armed", NOT_ARMED));
@@ -274,7 +274,7 @@ fn loss_checks(forecast: &Forecast, proposal: &Proposal) -> Vec<Check> {
     checks
 }
 
-fn checks_of(measured: &action::Preflight) -> Vec<Check> {
+fn checks_of(measured: &primitive::Preflight) -> Vec<Check> {
     let mut checks: Vec<Check> = measured
         .preconditions
         .iter()

@@ -34,11 +34,11 @@ use self::poll::{Notes, Poller};
 pub use self::requests::check_survivor;
 use crate::execute::Executor;
 use crate::gate::grounds::Statements;
-use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::reading::{MemberMemory, Readings};
+use crate::state::identity::{HostIdentity, KeyStanding};
 
 /// The interval between two readings of the member, and between two looks for new coordinators.
 const INTERVAL: Duration = Duration::from_secs(1);

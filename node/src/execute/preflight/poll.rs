@@ -12,6 +12,8 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, ReadingNote, ReadingProblem, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::{DiskError, DiskRead, FileGroup};
 use quorate_platform::pace;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -19,10 +21,9 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::stamp::StampedReading;
 use super::{INTERVAL, remember};
-use crate::action::{Adapter, DiskError, DiskRead, FileGroup};
+use crate::action::Adapter;
 use crate::adapters::Adapters;
 use crate::gate::ACCEPTED_LOG;
-use crate::host::patience::timeout;
 use crate::observe::own_health::OwnRead;
 use crate::reading::{Attempt, Doubt, MemberMemory, Readings, gate_finding};
 

@@ -12,13 +12,13 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{Reading, ReadingNote, ReadingProblem, Source};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::PREFLIGHT_MAX;
 
 use super::INTERVAL;
-use crate::action::PREFLIGHT_MAX;
 use crate::adapters::Adapters;
 use crate::consent::Rule;
-use crate::host::held::{self, HeldFile};
 use crate::reading::{MemberMemory, Readings};
+use crate::state::held::{self, HeldFile};
 
 /// The time in which a result reaches the agent's own reading.
 const REPORT_MAX: Duration = Duration::from_secs(10);

@@ -6,8 +6,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorate_attest::reading::Reading;
-
-use crate::action::DiskError;
+use quorate_member::primitive::DiskError;
 
 /// The entries of the data directory, with the time of each one's last change.
 type Stamp = BTreeMap<OsString, SystemTime>;

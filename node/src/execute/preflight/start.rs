@@ -5,8 +5,8 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
 use quorate_attest::start::{self, StartKind};
+use quorate_member::primitive::Precondition;
 
-use crate::action::Precondition;
 use crate::adapters::Adapters;
 
 /// Checks that the system has this kind of start. In another system, the members that come back

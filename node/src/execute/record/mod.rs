@@ -21,6 +21,7 @@ use std::sync::Arc;
 use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::{durable, reserve};
 use quorate_platform::file;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused, bounded_notes};
 use thiserror::Error;
@@ -29,7 +30,6 @@ use tokio::sync::{Notify, watch};
 pub(crate) use self::make::record_of;
 pub use self::uploader::Uploader;
 pub(crate) use self::uploader::carry;
-use crate::host::{durable, reserve};
 use crate::signal::Timeline;
 
 /// The folder inside the data directory.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, KeyName};
+use quorate_member::host::durable;
 use quorate_platform::file;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record};
@@ -20,7 +21,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Records, sent};
 use crate::execute::report::{Round, report_of};
-use crate::host::durable;
 use crate::journal::{JournalClosed, JournalHandle, Phase};
 use crate::log::quorum::{Asked, Quorum};
 

@@ -4,8 +4,8 @@ use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{Extent, Loss};
 use quorate_attest::reading::{ClusterReadings, Reading};
+use quorate_member::primitive::{Measure, Witness};
 
-use crate::action::{Measure, Witness};
 use crate::reading::{Forecast, Readings};
 
 /// A reading of at most this age is from a live agent, which renews it within 7 s.

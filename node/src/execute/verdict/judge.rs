@@ -14,12 +14,14 @@ use quorate_attest::reading::{
 };
 use quorate_attest::remediation::{Kind, Touch};
 use quorate_attest::start::StartKind;
+use quorate_member::primitive::{Action, Measure};
+use quorate_member::probe;
+use quorate_member::probe::detect::Agreement;
+use quorate_member::text::list;
 
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
-use crate::action::{Action, Measure, MeasuredEffect};
+use crate::action::MeasuredEffect;
 use crate::log::trust::{Isolation, Succession};
-use crate::member::text::list;
-use crate::probe::{self, detect::Agreement};
 use crate::reading::{Readings, declared_loss};
 use crate::remediations::data::RUN_HISTORY;
 

@@ -17,6 +17,7 @@ use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
+use quorate_member::primitive::{Action, Witness};
 use tokio::time::Instant;
 
 pub(super) use self::ban::is_enforced;
@@ -24,7 +25,7 @@ pub(super) use self::baseline::Baseline;
 use self::baseline::LIVE;
 use self::judge::{Findings, Judge};
 use super::{Executor, VerifiedDecision};
-use crate::action::{Action, MeasuredEffect, Witness, fencing};
+use crate::action::{MeasuredEffect, fencing};
 
 /// The time that a cluster gets to settle: to elect a leader, or for a follower to connect.
 const SETTLE: Duration = Duration::from_secs(20);

@@ -6,12 +6,13 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Witness;
+use quorate_platform::wait::Wait;
 
 use super::SETTLE;
 use super::baseline::value;
-use crate::action::{MeasuredEffect, Witness};
+use crate::action::MeasuredEffect;
 use crate::execute::{Executor, VerifiedDecision};
-use crate::member::wait::Wait;
 use crate::reading::is_needed;
 
 /// Present in the witness if the chain ran, and could not without the target.

@@ -9,11 +9,11 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_member::host::Boot;
 use quorate_platform::file;
 use quorate_platform::state_file::{Body, Forget, Format, Header};
 
 use crate::config::Config;
-use crate::host::Boot;
 
 /// A boot, and the device and inode of a directory.
 type Mounted = (Option<Boot>, (u64, u64));

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use quorate_member::host::Place;
 use quorate_platform::blocking;
 
 use crate::config::Config;
-use crate::host::Place;
-use crate::host::own_disk::OwnDisk;
 use crate::observe::agent_state::AgentState;
+use crate::state::own_disk::OwnDisk;
 
 const PAUSE_MIN: Duration = Duration::from_secs(5);
 

@@ -4,13 +4,13 @@ use quorate_attest::history::ClusterHistory;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, Start};
+use quorate_member::host::Place;
 
 use super::ACCEPTED_LOG;
 use super::report::{Awaited, DiskReport, Sight, WrongData};
 use crate::gate::judge::not_readmitted_disk;
 use crate::gate::refusal::Refusal;
-use crate::host::Place;
-use crate::host::own_disk::OwnDisk;
+use crate::state::own_disk::OwnDisk;
 
 /// All that a gate has gathered about its member's disk.
 #[derive(Debug)]

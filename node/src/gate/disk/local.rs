@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::DiskError;
 use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use serde::de::DeserializeOwned;
@@ -14,11 +16,10 @@ use tokio::sync::watch;
 
 use super::read::{Depth, examine};
 use super::report::DiskReport;
-use crate::action::{DiskError, Permits};
+use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::Gate;
-use crate::host::clock::Clock;
 use crate::log::link::Link;
 use crate::reading::{MemberMemory, Readings};
 

@@ -18,6 +18,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_attest::history::Readmitted;
 use quorate_attest::reading::data::{DiskClass, Start};
+use quorate_member::host::Place;
+use quorate_member::host::launch::Launch;
+use quorate_member::primitive::DiskError;
 
 pub use self::accept::{ACCEPTED_FOR, ACCEPTED_LOG, accept_disk};
 pub(crate) use self::follow::follow_disk;
@@ -33,11 +36,9 @@ pub use self::restart::refuses_restart;
 pub(crate) use self::restart::{is_restart_futile, restart_condition};
 use super::launch::join_only;
 use super::refusal::Refusal;
-use crate::action::{DiskError, Permits};
+use crate::action::Permits;
 use crate::config::Config;
-use crate::host::Place;
-use crate::host::launch::Launch;
-use crate::host::own_disk::OwnDisk;
+use crate::state::own_disk::OwnDisk;
 
 /// The data directory, and the member's newest readmission.
 type Disk<'a> = (&'a Place, Option<&'a Readmitted>);

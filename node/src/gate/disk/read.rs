@@ -6,13 +6,13 @@ use std::time::Duration;
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{Replication, Start};
+use quorate_member::primitive::{DiskError, DiskRead, Opening};
+use quorate_platform::wait::Wait;
 use tokio::time::timeout;
 
 use super::accept::is_accepted;
 use super::report::{DiskReport, Sight};
-use crate::action::{DiskError, DiskRead, Opening};
 use crate::adapters::Adapters;
-use crate::member::wait::Wait;
 use crate::reading::{Readings, check_disk};
 
 /// The time in which a member that already runs has to say so.
@@ -68,7 +68,7 @@ pub(super) async fn examine(
     let accepted = async {
         loop {
             tokio::time::sleep(ANSWER_MAX).await;
-            if !adapters.agent().has_wrong_data()
+            if !adapters.agent().link().has_wrong_data()
                 && is_accepted(data_dir, adapters.data_directory())
             {
                 return;

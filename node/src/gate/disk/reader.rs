@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use quorate_attest::reading::data::Start;
+use quorate_member::host::simulated;
 use quorate_platform::wait;
 use tokio::sync::watch;
 
@@ -12,7 +13,6 @@ use super::read::Depth;
 use super::report::{DiskReport, Sight};
 use crate::config::Config;
 use crate::gate::ask::ask_disk;
-use crate::host::simulated;
 
 /// The time for which one decision waits for a reading.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -5,9 +5,9 @@ use std::fmt;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
+use quorate_member::primitive::DiskError;
 use serde::{Deserialize, Serialize};
 
-use crate::action::DiskError;
 use crate::config::Config;
 use crate::reading::{DiskCheck, check_disk};
 

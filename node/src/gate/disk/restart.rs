@@ -7,10 +7,10 @@ use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingProblem};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, DiskError, Precondition};
 
 use super::read::read;
 use super::report::{DiskReport, Sight, fault};
-use crate::action::{Action, DiskError, Precondition};
 use crate::adapters::Adapters;
 use crate::gate::forecast::{Planned, forecast_in_agent};
 use crate::reading::{DiskCheck, Readings};

@@ -11,14 +11,14 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::mutant;
 use quorate_attest::offline_start::PeerStatement;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::{GateConfig, Place};
 use quorate_platform::key_file;
 use tokio::sync::watch;
 
 use super::{Recalled, StatementReply, StatementRequest, Statements, TlsPeers};
-use crate::host::identity::HostIdentity;
-use crate::host::{GateConfig, Place};
 use crate::log::trust::View;
 use crate::observe::agent_state::AgentState;
+use crate::state::identity::HostIdentity;
 
 /// The part of an agent that gives peer statements. It needs no fresh head.
 #[derive(Clone)]

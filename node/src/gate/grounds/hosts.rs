@@ -17,8 +17,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{SuspensionFollower, TlsPeers};
-use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
+use crate::state::identity::HostIdentity;
 
 /// The interval between two exchanges with one peer, while this agent waits and otherwise.
 const WAITING: Duration = Duration::from_millis(500);

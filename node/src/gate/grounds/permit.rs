@@ -14,12 +14,11 @@ use std::time::Duration;
 use quorate_attest::id::Nonce;
 use quorate_attest::operator_statement::Override;
 use quorate_attest::signed::Signed;
+use quorate_member::host::durable;
 use quorate_platform::file;
 use quorate_proto::client::Client;
 use quorate_proto::error_code::Retry;
 use quorate_proto::pb::v1::SubmitOverrideRequest;
-
-use crate::host::durable;
 
 const BYTES_MAX: u64 = 32 << 10;
 /// The interval at which the agent looks for used permits.

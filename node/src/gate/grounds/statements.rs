@@ -19,11 +19,11 @@ use quorate_attest::mutant;
 use quorate_attest::number::Epoch;
 use quorate_attest::offline_start::STATEMENT_LIFETIME;
 use quorate_attest::proposal::Proposal;
+use quorate_member::host::Boot;
 use quorate_platform::blocking;
 use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 
 use super::Uptime;
-use crate::host::Boot;
 
 const FILE: Format<Record, AssumeSafe> = Format::new(
     "peer.statements",

@@ -9,10 +9,10 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::{DiskClass, Era, Start as DiskStart};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::Contents;
 use quorate_world::{CLUSTER, World, note_signer};
 
 use super::*;
-use crate::host::Contents;
 use crate::log::trust::{Anchor, Trust};
 
 /// A change of the log, a change of the facts, and a part of the answer.

@@ -9,19 +9,19 @@ use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
+use quorate_member::host::{Found, Supervisor};
+use quorate_member::primitive::{FileGroup, PREFLIGHT_MAX};
+use quorate_member::probe::Probe;
+use quorate_member::service::{Halted, MANAGERS, Manager, Stoppable};
+use quorate_member::stop_check::Remains;
+use quorate_member::systemd_unit::STOP;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use super::Marker;
-use crate::action::{FileGroup, Halted, PREFLIGHT_MAX};
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::{Found, Supervisor};
 use crate::log::trust::View;
-use crate::member::service::{MANAGERS, Manager, Stoppable};
-use crate::member::stop_check::Remains;
-use crate::member::systemd_unit::STOP;
-use crate::probe::Probe;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -203,11 +203,11 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
+    use quorate_member::host::ProcessConfig;
     use tokio::io::AsyncWriteExt as _;
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::host::ProcessConfig;
 
     fn supervisor(base: &Path) -> Supervisor {
         let config = ProcessConfig {

@@ -14,16 +14,16 @@ use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::mutant;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_member::host::start_lock;
 use quorate_platform::blocking;
 use tokio::sync::Mutex;
 use walkdir::WalkDir;
 
 use crate::config::Config;
 use crate::gate::marks::{Marks, member_directory};
-use crate::host::held;
-use crate::host::identity::{HostIdentity, KeyStanding};
-use crate::host::shut_out::ShutOut;
 use crate::log::trust::View;
+use crate::state::identity::{HostIdentity, KeyStanding};
+use crate::state::shut_out::ShutOut;
 
 /// The longest wait for the member's disk. One that hangs must not delay the member's fence.
 const DISK_MAX: Duration = Duration::from_secs(10);
@@ -220,7 +220,7 @@ impl Files {
 
     fn exclude_starts(&self) -> io::Result<Option<std::fs::File>> {
         for _ in 0..LOCK_ATTEMPTS {
-            if let lock @ Some(_) = held::exclude_starts(&self.agent_dir)? {
+            if let lock @ Some(_) = start_lock::exclude_starts(&self.agent_dir)? {
                 return Ok(lock);
             }
             std::thread::sleep(LOCK_PAUSE);
@@ -234,10 +234,10 @@ mod tests {
     use std::fs;
 
     use quorate_attest::log_time::Span;
+    use quorate_member::host::clock::Clock;
+    use quorate_member::host::mark::Mark;
 
     use super::*;
-    use crate::host::clock::Clock;
-    use crate::host::mark::Mark;
 
     /// Returns the files of a member that holds data, and the path of its mark.
     fn member(base: &Path) -> (Files, PathBuf) {
@@ -274,7 +274,7 @@ mod tests {
     fn no_mark_appears_under_a_reader_that_runs_the_members_program() {
         let base = tempfile::tempdir().unwrap();
         let (mut files, mark) = member(base.path());
-        let reader = held::exclude_starts(base.path()).unwrap();
+        let reader = start_lock::exclude_starts(base.path()).unwrap();
         files.apply(shut_out(None), None).unwrap();
         assert!(reader.is_some() && !mark.exists());
     }

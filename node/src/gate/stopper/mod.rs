@@ -10,16 +10,16 @@ use std::io;
 use std::path::PathBuf;
 
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_member::host::start_lock;
+pub use quorate_member::service::{Halted, Stoppable};
 use tokio::sync::watch;
 
 pub use self::brake::Brake;
 pub use self::marker::Marker;
-pub use crate::action::Halted;
-use crate::host::held::{self, HeldFile};
-use crate::host::hold::{Hold, Stage, Standstill, StopDelivery};
-use crate::host::stopped;
 use crate::journal::{Journal, JournalFault, JournalHalt, JournalHandle};
-pub use crate::member::service::Stoppable;
+use crate::state::held::{self, HeldFile};
+use crate::state::hold::{Hold, Stage, Standstill, StopDelivery};
+use crate::state::stopped;
 
 /// Stops this agent's member and publishes its state.
 pub struct Stopper {
@@ -56,7 +56,7 @@ impl Stopper {
     /// Whether every gate that starts from now on finds the hold, and none that did not is under way.
     fn gates_know(&self) -> bool {
         let there = matches!(held::read(&self.data_dir), Ok(HeldFile::Held(_)));
-        there && held::nobody_starts(&self.data_dir).unwrap_or(false)
+        there && start_lock::nobody_starts(&self.data_dir).unwrap_or(false)
     }
 
     /// Writes `gate.held`, which repeats the journal's hold.

@@ -18,9 +18,9 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 
 use super::section;
-use crate::action::Action;
 
 const HEADER: &[u8] = b"quorate-bans/v1\n";
 const HARM_HEADER: &[u8] = b"quorate-ban-harm/v1\n";

@@ -17,7 +17,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::TreeSize;
 
-use crate::host::hold::enough;
+use crate::state::hold::enough;
 
 /// Those whose newest head is what is verified here, or became it.
 #[derive(Debug, Default)]

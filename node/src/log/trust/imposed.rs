@@ -19,9 +19,10 @@ use quorate_attest::memory::Topic;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 
 use super::section;
-use crate::action::{Action, fencing};
+use crate::action::fencing;
 
 const HEADER: &[u8] = b"quorate-imposed/v1\n";
 /// The parameters by which a restriction ends by itself, in milliseconds.

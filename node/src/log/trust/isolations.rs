@@ -20,9 +20,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 
 use super::section;
-use crate::action::{Action, fencing};
+use crate::action::fencing;
 
 const HEADER: &[u8] = b"quorate-isolations/v1\n";
 

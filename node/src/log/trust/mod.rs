@@ -47,6 +47,7 @@ use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::merkle::Hash;
 use quorate_attest::mutant;
 use quorate_attest::number::TreeSize;
+use quorate_member::host::clock::Step;
 
 use self::amendments::Amendments;
 pub(crate) use self::bans::{BanDecision, Bans};
@@ -65,7 +66,6 @@ use self::registers::Registers;
 use self::source::{ProvisionalLeaves, Source};
 use self::successor::Successors;
 pub use self::view::{Alarm, DecisionStatus, Ordered, View};
-use crate::host::clock::Step;
 use crate::journal::Pinned;
 
 /// Sizes whose roots are remembered to compare late heads with.

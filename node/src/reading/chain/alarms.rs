@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, Reading};
+use quorate_member::primitive::chain::{OtherState, ValidatorName};
 
 use super::ChainSight;
-use crate::action::chain::{OtherState, ValidatorName};
 
 /// The next step for a validator outside the charter. For a member, the coordinators add their own.
 const TELL_OPERATOR: &str = "ask its operator to find and stop the second signer";
@@ -93,8 +93,9 @@ fn conflict_alarm(
 mod tests {
     use std::sync::Arc;
 
+    use quorate_member::primitive::chain::{Conflict, Other, Others};
+
     use super::*;
-    use crate::action::chain::{Conflict, Other, Others};
 
     #[test]
     fn old_heights_of_the_others_do_not_show_that_a_node_keeps_up() {

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::reading::health::{Health, StateDigest};
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::chain::{Chain, ChainState, OtherState, Others};
 use tokio::sync::watch;
 
 use super::{ChainSight, DEADLINE};
-use crate::action::chain::{Chain, ChainState, OtherState, Others};
-use crate::host::patience::timeout;
 
 const INTERVAL: Duration = Duration::from_secs(3);
 /// The least time between two checkpoints. Each new one is sent to every coordinator.
@@ -55,8 +55,9 @@ fn heights(state: &ChainState, stands: bool, others: &Others) -> Vec<u64> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::primitive::chain::Other;
+
     use super::*;
-    use crate::action::chain::Other;
 
     #[test]
     fn members_share_a_checkpoint_and_answer_one_that_is_stuck() {

@@ -14,14 +14,14 @@ use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
 use quorate_attest::reading::health::StateDigest;
 use quorate_attest::reading::{AlarmKind, Reading, Source};
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::chain::{Chain, ChainState, Conflict, Others};
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 pub(crate) use self::needed::is_needed;
 pub(crate) use self::others::MemberWatch;
 use super::Readings;
-use crate::action::chain::{Chain, ChainState, Conflict, Others};
-use crate::host::patience::timeout;
 use crate::log::quorum::Asked;
 
 const INTERVAL: Duration = Duration::from_secs(1);

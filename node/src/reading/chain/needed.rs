@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::reading::{ClusterReadings, Reading, Source};
+use quorate_member::primitive::chain::ChainState;
 use quorate_platform::resolve::timeout;
 use quorate_platform::wait::Wait;
 
 use super::{LIVE, OtherNodes, agreed_height};
-use crate::action::chain::ChainState;
 use crate::reading::Readings;
 
 /// The time that the coordinators get to list the readings.
@@ -154,9 +154,9 @@ fn newest_block(heights: &BTreeMap<MemberId, u64>, offender: &MemberId) -> Optio
 mod tests {
     use quorate_attest::log_time::LogTime;
     use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, ReadingNote};
+    use quorate_member::primitive::chain::{Validator, ValidatorName};
 
     use super::*;
-    use crate::action::chain::{Validator, ValidatorName};
 
     fn member(at: usize) -> MemberId {
         format!("n{}", at + 1).parse().unwrap()

@@ -9,13 +9,13 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::chain::{ChainState, Other, OtherState, Others};
+use quorate_member::probe::Reading;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{ChainSight, DEADLINE, Tell, height_beyond, ticks};
-use crate::action::chain::{ChainState, Other, OtherState, Others};
-use crate::host::patience::timeout;
-use crate::probe::Reading;
 use crate::reading::Readings;
 
 /// The age from which a reading's agent counts as silent. A live one renews it within 7 s.
@@ -180,8 +180,9 @@ impl ChainSight {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::primitive::chain::{Peer, Validator, ValidatorName};
+
     use super::*;
-    use crate::action::chain::{Peer, Validator, ValidatorName};
 
     #[test]
     fn a_liar_raises_no_height_however_many_members_it_owns() {

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::join::join_all;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::addresses::{AddressRules, Endpoint, FORMS};
+use quorate_member::primitive::ban::{Entries, Listing};
+use quorate_member::primitive::{Action, PrepareRefused};
 use quorate_platform::resolve;
 
 use super::labelled;
-use crate::action::addresses::{AddressRules, Endpoint, FORMS};
-use crate::action::ban::{Entries, Listing};
-use crate::action::{Action, PrepareRefused};
-use crate::host::join::join_all;
-use crate::observe::peers::Peers;
 
 /// A parsed target.
 #[derive(Debug)]

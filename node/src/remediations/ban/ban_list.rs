@@ -8,17 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
+use quorate_member::primitive::step::StepError;
+use quorate_member::primitive::system::System;
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::transport::HttpAddress;
 use serde::Deserialize;
 
-use super::BanProcedure;
 use crate::action::Adapter;
-use crate::action::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
-use crate::action::step::StepError;
-use crate::action::system::System;
-use crate::member::site::Site;
-use crate::observe::peers::Peers;
-use crate::remediations::table::{AdapterConfigError, Table};
-use crate::transport::HttpAddress;
+use crate::remediations::site::AgentSite;
+use crate::remediations::system::configured;
 
 /// The member's ban list: the table `[adapter.ban-list]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -29,7 +28,7 @@ struct HttpBanConfig {
 }
 
 pub(crate) fn build(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     mut table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let access = table.take_access(site)?;
@@ -40,10 +39,10 @@ pub(crate) fn build(
     let system = System {
         name: "http ban list",
         gaps: &["the agent cannot check that the member really refuses a listed peer"],
-        procedures: vec![BanProcedure::adapter(bans, Peers::of(site, &table))],
+        bans: Some(bans),
         ..System::default()
     };
-    Ok(system.adapter())
+    configured(site, &table, system)
 }
 
 fn entry(target: &str) -> Result<&str, &'static str> {

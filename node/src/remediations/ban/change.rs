@@ -6,13 +6,15 @@
 use std::time::Duration;
 
 use quorate_attest::id::Word;
+use quorate_member::primitive::ban::{
+    Change, Entries, Listing, Moment, Naming, Passage, Refusal, Wanted,
+};
+use quorate_member::primitive::step::{Done, StepError};
+use quorate_member::text::list;
+use quorate_platform::wait::Wait;
 
 use super::{BanProcedure, labelled, lacking};
-use crate::action::ban::{Change, Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
-use crate::action::step::{Done, StepError};
 use crate::action::{Execution, Order};
-use crate::member::text::list;
-use crate::member::wait::Wait;
 
 /// How often one order writes again what another writer has undone.
 const WRITES_MAX: u32 = 5;

@@ -1,4 +1,4 @@
-//! `ban-peer` and `unban-peer`, over a system's [`BanList`](crate::action::ban::BanList).
+//! `ban-peer` and `unban-peer`, over a system's [`BanList`](quorate_member::primitive::ban::BanList).
 //!
 //! Bans are temporary, and others may use the same list. So a peer that is already listed is not banned
 //! again, and a rollback removes only the entries that its ban added.
@@ -18,20 +18,20 @@ use async_trait::async_trait;
 use quorate_attest::id::{Digest, ProposalId, Word};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
+use quorate_member::peers::Peers;
+pub(crate) use quorate_member::primitive::ban::PARAMETERS;
+use quorate_member::primitive::ban::{Enforcement, Entries, Listing, Naming, Wanted};
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused,
+};
+use quorate_member::text::list;
 use quorate_platform::resolve;
 use tokio::sync::watch;
 
 use self::addresses::Peer;
 use self::change::Goal;
-pub(crate) use crate::action::ban::PARAMETERS;
-use crate::action::ban::{Enforcement, Entries, Listing, Naming, Wanted};
 use crate::action::role::{Bans, Roles};
-use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Plan, Precondition, PrepareRefused, Prepared,
-};
-use crate::member::text::list;
-use crate::observe::peers::Peers;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 
 /// The procedure that bans and unbans peers.
 #[derive(Debug)]

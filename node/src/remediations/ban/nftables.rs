@@ -10,19 +10,18 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use quorate_member::host::program::{Program, Stdout};
+use quorate_member::primitive::addresses::{AddressRules, MembersConfig};
+use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
+use quorate_member::primitive::step::StepError;
+use quorate_member::primitive::system::System;
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::BanProcedure;
 use crate::action::Adapter;
-use crate::action::addresses::{AddressRules, MembersConfig};
-use crate::action::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
-use crate::action::step::StepError;
-use crate::action::system::System;
-use crate::host::program::{Program, Stdout};
-use crate::member::site::Site;
-use crate::observe::peers::Peers;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
+use crate::remediations::system::configured;
 
 /// The chains, named after their hooks, each with the peer's address in a packet.
 const CHAINS: [(&str, &str); 2] = [("prerouting", "saddr"), ("postrouting", "daddr")];
@@ -52,7 +51,10 @@ struct NftablesConfig {
 }
 
 /// Builds the adapter. It does not run `nft`, so an agent starts without it.
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let NftablesConfig { members, mut ports, command, table: name } = table.clone().read()?;
     let mut rules = AddressRules::new(site.member, members)
         .map_err(|(value, why)| table.refuse("members", value, why))?;
@@ -82,10 +84,10 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let system = System {
         name: "nftables",
         gaps: &["it blocks addresses, not keys: the peer can move, and others can relay for it"],
-        procedures: vec![BanProcedure::adapter(bans, Peers::of(site, &table))],
+        bans: Some(bans),
         ..System::default()
     };
-    Ok(system.adapter())
+    configured(site, &table, system)
 }
 
 #[derive(Debug)]

@@ -6,12 +6,13 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::primitive::Measure;
+use quorate_member::primitive::ban::{Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
+use quorate_member::text::list;
+use quorate_platform::wait::Wait;
 
 use super::{BanProcedure, lacking, within, witness};
-use crate::action::ban::{Entries, Listing, Moment, Naming, Passage, Refusal, Wanted};
-use crate::action::{Measure, MeasuredEffect};
-use crate::member::text::list;
-use crate::member::wait::Wait;
+use crate::action::MeasuredEffect;
 
 const PUBLICATION: &str = "publication";
 /// The longest wait for a banned peer's connections to close.

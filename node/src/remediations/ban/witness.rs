@@ -3,8 +3,10 @@
 //! A list of names is kept whole, because a write that loses another entry is harmful. Addresses time
 //! out by themselves, so only the target's are kept. They are resolved once, because a name may move.
 
-use crate::action::ban::{Entries, Listing, Naming};
-use crate::action::{Measure, Prepared, Witness};
+use quorate_member::primitive::ban::{Entries, Listing, Naming};
+use quorate_member::primitive::{Measure, Witness};
+
+use crate::action::Prepared;
 
 const BANNED: &str = "banned";
 const ALLOWED: &str = "allowed";

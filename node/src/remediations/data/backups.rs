@@ -10,6 +10,9 @@ use std::time::Duration;
 use quorate_attest::id::Digest;
 use quorate_attest::mutant;
 use quorate_attest::reading::{Reading, Role};
+use quorate_member::forensic;
+use quorate_member::forensic::SPARE_BYTES;
+use quorate_member::host::disk_identity::REPLACING;
 use quorate_platform::file;
 use tokio::time::Instant;
 
@@ -23,9 +26,6 @@ use super::retention::Retention;
 use super::swap::{Directory, OWN, give_tree, remove_tree};
 use super::system::{System, run};
 use super::{Backup, BackupError, Catalog, Progress, links, volume};
-use crate::host::disk_identity::REPLACING;
-use crate::member::forensic;
-use crate::member::forensic::SPARE_BYTES;
 
 /// The time limit of a command that only measures.
 const ASK: Duration = Duration::from_secs(10);

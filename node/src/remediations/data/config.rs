@@ -6,6 +6,12 @@ use std::time::Duration;
 
 use glob::Pattern;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::disk_identity::resolved;
+use quorate_member::host::program::Program;
+use quorate_member::peers::Peers;
+use quorate_member::service::Service;
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::text::list;
 use serde::Deserialize;
 
 use super::archive::Exclusions;
@@ -17,13 +23,7 @@ use super::store::Store;
 use super::swap::{Directory, ExcludedEntries};
 use super::system::System;
 use super::{Backups, Data, Progress};
-use crate::host::disk_identity::resolved;
-use crate::host::program::Program;
-use crate::member::service::Service;
-use crate::member::site::Site;
-use crate::member::text::list;
-use crate::observe::peers::Peers;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The name of the table.
 pub(crate) const NAME: &str = "data";
@@ -67,7 +67,7 @@ struct DataTable {
 impl DataTable {
     fn repository(
         &self,
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
     ) -> Result<Option<Repository>, AdapterConfigError> {
         let (cluster, named) = (site.cluster.as_str(), self.store.as_deref().unwrap_or_default());
@@ -95,13 +95,13 @@ impl DataTable {
             cluster: cluster.to_owned(),
             deployment,
             verified_within: within,
-            guarded: table.guarded(),
+            guarded: site.guarded.clone(),
         }))
     }
 
     fn system(
         &self,
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         directory: &Path,
     ) -> Result<System, AdapterConfigError> {
@@ -134,10 +134,14 @@ impl DataTable {
                 return Err(table.refuse(key, "[…]", why));
             }
         }
-        Ok(System { commands, guarded: table.guarded() })
+        Ok(System { commands, guarded: site.guarded.clone() })
     }
 
-    fn directory(&self, site: &Site<'_>, table: &Table) -> Result<Directory, AdapterConfigError> {
+    fn directory(
+        &self,
+        site: &AgentSite<'_>,
+        table: &Table,
+    ) -> Result<Directory, AdapterConfigError> {
         let own = self.directory.as_deref().map(|path| site.path(path));
         let Some(path) = own.or_else(|| site.gate.directory.clone()) else {
             let why = "name the member's data directory here or in [gate] directory";
@@ -202,7 +206,7 @@ fn relative<'a>(pattern: &str, roots: impl IntoIterator<Item = &'a PathBuf>) -> 
 
 /// Returns the store of the `[adapter.data]` beside `table`, for an adapter that restores by itself.
 pub(crate) fn repository_beside(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: &Table,
 ) -> Result<Option<Repository>, AdapterConfigError> {
     let Some(table) = table.sibling_table(NAME) else { return Ok(None) };
@@ -217,7 +221,7 @@ pub(crate) fn directory_beside(table: &Table) -> Result<Option<PathBuf>, Adapter
 
 impl Data {
     /// Checks the table. It reads no file and makes no connection.
-    pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+    pub(crate) fn new(site: &AgentSite<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         let mut read: DataTable = table.clone().read()?;
         let directory = read.directory(site, table)?;
         let written = read.directory.as_deref().map(|path| site.path(path));

@@ -8,11 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{
+    Action, Measure, Observation, Parameters, Precondition, PrepareRefused, Witness,
+};
 
 use super::{Backup, Backups, Progress};
 use crate::action::{
-    Action, Adapter, Description, Execution, Interruption, Measure, MeasuredEffect, Observation,
-    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
+    Adapter, Description, Execution, Interruption, MeasuredEffect, Order, Plan, Prepared,
 };
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Drill]);

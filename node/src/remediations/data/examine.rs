@@ -6,6 +6,13 @@ use std::time::Duration;
 use quorate_attest::id::Digest;
 use quorate_attest::reading::Reading;
 use quorate_attest::shell;
+use quorate_member::host::disk_identity::resolved;
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::restart::SIGNING_STATE;
+use quorate_member::primitive::{
+    Action, ConditionResult, FileGroup, Precondition, Preflight, PrepareRefused, Witness,
+};
+use quorate_member::probe::{self, Presence};
 
 use super::error::on_a_thread;
 use super::kept::check_empty_start;
@@ -14,13 +21,6 @@ use super::request::Request;
 use super::swap::with_work_folder;
 use super::system::run;
 use super::{Backup, BackupError, Data, Manifest, links, measure};
-use crate::action::restart::SIGNING_STATE;
-use crate::action::{
-    Action, ConditionResult, FileGroup, Precondition, Preflight, PrepareRefused, Witness,
-};
-use crate::host::disk_identity::resolved;
-use crate::host::join::join_all;
-use crate::probe::{self, Presence};
 
 /// The measurement that holds the position which the member must reach on its new data.
 pub(super) const EXPECTED: &str = "expected-position";

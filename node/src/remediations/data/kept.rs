@@ -11,11 +11,11 @@ use quorate_attest::id::MemberId;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::reading::{ClusterReadings, Reading, Role};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 
 use super::request::Request;
 use super::stage::Job;
 use super::{Backup, Data};
-use crate::action::Action;
 use crate::reading::other_writer;
 
 /// The time limit for reading staged data.

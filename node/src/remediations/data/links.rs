@@ -7,12 +7,12 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_member::primitive::{Action, Precondition};
 use quorate_platform::proc;
 use walkdir::os::unix::MetadataExt as _;
 
 use super::swap::Directory;
 use super::volume;
-use crate::action::{Action, Precondition};
 
 /// The parameter that accepts plain files and folders in the place of links.
 const ACCEPT: &str = "replace-links";

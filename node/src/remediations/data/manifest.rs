@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use quorate_attest::id::Digest;
 use quorate_attest::reading::Reading;
+use quorate_member::host::clock::Clock;
 use serde::{Deserialize, Serialize};
 
 use super::BackupError;
 use super::fall::Fall;
-use crate::host::clock::Clock;
 
 /// The value of a manifest's `format`.
 pub(super) const FORMAT: &str = "quorate-member-backup/v2";

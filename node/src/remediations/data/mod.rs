@@ -47,6 +47,15 @@ use async_trait::async_trait;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::cluster::ClusterView;
+use quorate_member::primitive::{
+    Action, DiskError, DiskRead, FileGroup, Measure, MemberReader, Observation, Preflight,
+    PrepareRefused, ReaderStyle, Symptom, Witness,
+};
+use quorate_member::probe::Probe;
+use quorate_member::service::Service;
+use quorate_member::table::{AdapterConfigError, Table};
 
 pub(crate) use self::backups::BackupState;
 pub use self::backups::Backups;
@@ -61,17 +70,11 @@ pub(crate) use self::repository::Repository;
 pub(crate) use self::request::{PARAMETERS, required_backup};
 pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
-use crate::action::role::{ClusterView, Roles};
+use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, DiskError, DiskRead, Execution, FileGroup, Measure,
-    MeasuredEffect, MemberReader, Observation, Order, PermitOffers, Plan, Preflight,
-    PrepareRefused, Prepared, ReaderStyle, Symptom, Witness,
+    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Plan, Prepared,
 };
-use crate::member::service::Service;
-use crate::member::site::Site;
-use crate::observe::peers::Peers;
-use crate::probe::Probe;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Data {
@@ -91,7 +94,10 @@ pub(crate) struct Data {
     progress: Progress,
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     Ok(Arc::new(Data::new(site, &table)?))
 }
 

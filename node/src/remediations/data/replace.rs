@@ -11,6 +11,10 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
 use quorate_attest::reading::{Reading, Role};
+use quorate_member::host::patience;
+use quorate_member::primitive::{Precondition, Witness};
+use quorate_member::probe;
+use quorate_member::service::{MANAGERS, Service};
 use tokio::time::Instant;
 
 use super::error::on_a_thread;
@@ -19,12 +23,7 @@ use super::request::Request;
 use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
-use crate::action::{
-    Execution, Interruption, MeasuredEffect, Order, Precondition, Prepared, Witness,
-};
-use crate::host::patience;
-use crate::member::service::{MANAGERS, Service};
-use crate::probe;
+use crate::action::{Execution, Interruption, MeasuredEffect, Order, Prepared};
 
 pub(super) const POLL: Duration = Duration::from_millis(250);
 /// The time limit of one measurement.

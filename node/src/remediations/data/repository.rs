@@ -15,6 +15,8 @@ use futures::future::BoxFuture;
 use prost::bytes::{Buf as _, Bytes};
 use quorate_attest::id::Digest;
 use quorate_attest::shell;
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::{Action, Precondition, Preflight};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -26,8 +28,6 @@ use super::fall::Fall;
 use super::manifest::{ARCHIVE, Backup, Manifest, known_since, now_ms, spoken};
 use super::store::{Download, PARTIAL, Store};
 use super::{BackupError, Catalog, Progress, links, volume};
-use crate::action::{Action, Precondition, Preflight};
-use crate::host::join::join_all;
 use crate::observe::guarded::GuardedSystems;
 
 const MANIFEST: &str = ".v2.json";

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 use quorate_attest::id::Digest;
 use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
 use quorate_attest::remediation::Kind;
-
-use crate::action::{Action, Parameter, Parameters, PrepareRefused};
+use quorate_member::primitive::{Action, Parameter, Parameters, PrepareRefused};
 
 const BACKUP: &str = "the backup's digest, from `quorate data list`";
 const UNVERIFIED: &str = "`yes` accepts a backup without a recent test restore";

@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::id::Digest;
 use quorate_attest::reading::Reading;
+use quorate_member::copies::CallerInterest;
+use quorate_member::forensic;
+use quorate_member::host::OtherData;
 use tokio::time::Instant;
 
 use super::Data;
@@ -14,9 +17,6 @@ use super::request::Request;
 use super::swap::{Swap, give_tree};
 use super::system::run;
 use crate::action::{Order, Prepared};
-use crate::host::OtherData;
-use crate::member::copies::CallerInterest;
-use crate::member::forensic;
 
 pub(super) struct Job<'a> {
     pub(super) request: Request,

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::bytes::Bytes;
+use quorate_member::host::durable::ignore_missing;
 use quorate_platform::file;
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
@@ -18,7 +19,6 @@ use super::archive::CHUNK_BYTES;
 use super::error::{disk, on_a_thread};
 use super::s3::Bucket;
 use super::volume::MARKER;
-use crate::host::durable::ignore_missing;
 
 /// The ending of an object that is still being written to a folder.
 pub(super) const PARTIAL: &str = ".partial";
@@ -44,7 +44,8 @@ impl Store {
             Self::Folder(folder) => {
                 let folder = folder.clone();
                 let names = on_a_thread(move || {
-                    crate::host::disk_identity::entries(&folder).map_err(disk("list", &folder))
+                    quorate_member::host::disk_identity::entries(&folder)
+                        .map_err(disk("list", &folder))
                 });
                 Ok(names.await?.into_iter().filter_map(|name| name.into_string().ok()).collect())
             }

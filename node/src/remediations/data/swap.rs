@@ -20,15 +20,14 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
+use quorate_member::copies::CallerInterest;
+use quorate_member::forensic;
+use quorate_member::forensic::{SPARE_BYTES, STAGING};
+use quorate_member::host::disk_identity::{self, REPLACING};
+use quorate_member::host::durable::ignore_missing;
+use quorate_member::host::other_data::{IN_BACKUP, OtherData};
+use quorate_member::primitive::{Measure, Precondition, Preflight, Witness};
 use quorate_platform::file::{self, sync_directory};
-
-use crate::action::{Measure, Precondition, Preflight, Witness};
-use crate::host::disk_identity::{self, REPLACING};
-use crate::host::durable::ignore_missing;
-use crate::host::other_data::{IN_BACKUP, OtherData};
-use crate::member::copies::CallerInterest;
-use crate::member::forensic;
-use crate::member::forensic::{SPARE_BYTES, STAGING};
 
 /// The prefix of Quorate's own files in a data directory.
 pub(super) const OWN: &str = ".quorate-";
@@ -261,7 +260,7 @@ impl Swap {
 
     fn close_gate(&self) -> io::Result<()> {
         step()?;
-        crate::host::durable::replace(
+        quorate_member::host::durable::replace(
             &self.flag(),
             &[self.work.as_os_str().as_bytes(), b"\n"].concat(),
         )
@@ -464,7 +463,7 @@ mod tests {
             let (directory, swap) = prepared(root.path(), false);
             let write = |path: &Path, height: &str| {
                 fs::create_dir_all(file::parent(path)).unwrap();
-                crate::host::durable::replace(path, height.as_bytes()).unwrap();
+                quorate_member::host::durable::replace(path, height.as_bytes()).unwrap();
             };
             let files = [directory.path.join(name), root.path().join("outside")];
             files.iter().for_each(|path| write(path, "90"));

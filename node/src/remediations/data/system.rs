@@ -7,11 +7,11 @@ use std::time::Duration;
 use quorate_attest::id::ProposalId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
+use quorate_member::host::join::join_all;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{Cutoff, DiskError, DiskRead, Snapshots};
 use tokio_util::sync::CancellationToken;
 
-use crate::action::{Cutoff, DiskError, DiskRead, Snapshots};
-use crate::host::join::join_all;
-use crate::host::program::Program;
 use crate::observe::guarded::GuardedSystems;
 
 /// The commands of `[adapter.data]` by key, and the cluster's adapter.

@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
+use quorate_member::host::{GateConfig, ProcessConfig, Supervisor};
+use quorate_member::probe::ProbeConfig;
+use quorate_member::site::Site;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::action::{Permits, plan_of};
 use crate::adapters::{Adapters, build};
-use crate::host::{GateConfig, ProcessConfig, Supervisor};
-use crate::probe::ProbeConfig;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -58,9 +59,10 @@ impl Host {
             execute: Duration::from_secs(60),
             charter: None,
             validator_keys: None,
-            permits: &Permits::default(),
         };
-        let adapters = build(&site, &tables["adapter"].clone().try_into().unwrap()).unwrap();
+        let adapters =
+            build(&site, &tables["adapter"].clone().try_into().unwrap(), &Permits::default())
+                .unwrap();
         let (adapter, backups) =
             (adapters.of(Kind::RestoreBackup).unwrap(), adapters.backups().unwrap().clone());
         let process = Supervisor::new(process, "demo/n1");
@@ -241,7 +243,7 @@ async fn a_backup_is_verified_and_restored_only_once_its_contents_are_checked() 
     assert_eq!(refusal(&params[..]).await, None);
 
     let mut checking = host.backups.clone();
-    checking.system.commands.insert("check", crate::host::program::Program::new(["true"]));
+    checking.system.commands.insert("check", quorate_member::host::program::Program::new(["true"]));
     assert_eq!(checking.state().await.unwrap().verified, None, "a new check has checked nothing");
     checking.verify(&backup, &Progress::default()).await.unwrap();
     assert_eq!(refusal(&params[..1]).await, None);
@@ -269,7 +271,7 @@ async fn a_copy_of_files_that_change_meanwhile_is_no_backup() {
     // The position is read once more after the files are listed.
     let mut backups = host.backups.clone();
     let words = ["sh", "-c", "echo x >> member/deep/log; echo 1"].map(str::to_owned);
-    let command = crate::host::program::Program::in_directory(&words, host.root.path());
+    let command = quorate_member::host::program::Program::in_directory(&words, host.root.path());
     backups.system.commands.insert("position", command.unwrap());
     let refused = backups.take(&Progress::default()).await.unwrap_err().to_string();
     assert!(refused.contains("changed during the copy"), "{refused}");
@@ -396,7 +398,7 @@ fn the_gate_stays_closed_until_an_interrupted_replacement_is_undone() {
     fs::write(swap.begin("new").unwrap().join("height"), "7").unwrap();
     swap.install().unwrap();
     let gate = GateConfig { directory: Some(host.path("member")), ..Default::default() };
-    let place = crate::host::Place::look(&gate).unwrap();
+    let place = quorate_member::host::Place::look(&gate).unwrap();
     assert!(place.check_whole().is_err());
     host.adapters.recover_data();
     place.check_whole().unwrap();

@@ -6,11 +6,11 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::shell;
+use quorate_member::host::disk_identity::resolved;
 use quorate_platform::state_file::{Body, Forget, Format, Header};
 use quorate_platform::{file, proc};
 
 use super::BackupError;
-use crate::host::disk_identity::resolved;
 
 const CONFIGURED: &str = "/etc/fstab";
 /// The file that marks a folder of backups, in which only retention may delete.

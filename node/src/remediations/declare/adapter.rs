@@ -6,21 +6,20 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::disk_lock::DiskLock;
+use quorate_member::primitive::alone::{Attempt, Depth, Occasion, restores};
+use quorate_member::primitive::system::Survival;
+use quorate_member::primitive::{Action, Observation, Preflight, PrepareRefused};
 
 use super::old_data::OldData;
 use super::reseat::is_reseat;
 use super::restore::Restores;
 use super::survivor::Survivor;
-use crate::action::alone::{AloneSettings, Attempt, Depth, Occasion, StartAlone, restores};
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PermitOffers,
-    Plan, Preflight, PrepareRefused, Prepared,
+    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Plan, Prepared,
 };
-use crate::host::disk_lock::DiskLock;
-use crate::member::copies::Copies;
-use crate::member::service::Service;
-use crate::observe::lineage::Lineage;
+use crate::observe::agent_state::AgentState;
 use crate::remediations::data::Directory;
 
 /// The time limit of one call after the examination, unless the system has its own.
@@ -29,51 +28,39 @@ const ASK: Duration = Duration::from_secs(1);
 /// A system's primitives, with all that the procedure needs of the host.
 #[derive(Debug)]
 pub(crate) struct Declaration {
-    pub(crate) system: Arc<dyn StartAlone>,
-    pub(crate) settings: AloneSettings,
-    pub(crate) member: String,
-    /// Without one, the agent can only vote.
-    pub(crate) service: Option<Service>,
-    /// The main data directory. Its copies put every further directory back, too.
-    pub(crate) copies: Copies,
-    /// Held during all work on the member's files.
-    pub(crate) disk: Option<DiskLock>,
+    pub(crate) alone: Survival,
+    pub(crate) agent: AgentState,
     pub(crate) permits: PermitOffers,
-    pub(crate) lineage: Lineage,
     pub(crate) restores: Restores,
     /// The operator's program behind the primitives, if they are not Quorate's own.
     pub(crate) program: Option<Arc<dyn Adapter>>,
 }
 
 impl Declaration {
-    /// Returns it as a procedure of a [`System`](crate::action::system::System).
-    pub(crate) fn adapter(self) -> Arc<dyn Adapter> {
-        Arc::new(self)
-    }
-
     fn survivor(&self, action: &Action) -> Survivor<'_> {
-        let old = if self.settings.restored_log_bytes.is_some() && restores(action) {
-            OldData::Replaced(Directory::new(&self.copies.data_dir))
+        let old = if self.alone.settings.restored_log_bytes.is_some() && restores(action) {
+            OldData::Replaced(Directory::new(&self.alone.copies.data_dir))
         } else {
-            OldData::Copied(&self.copies)
+            OldData::Copied(&self.alone.copies)
         };
         Survivor {
-            system: &*self.system,
-            settings: &self.settings,
-            member: &self.member,
-            service: self.service.as_ref(),
-            copies: &self.copies,
+            system: &*self.alone.system,
+            settings: &self.alone.settings,
+            member: &self.alone.member,
+            service: self.alone.service.as_ref(),
+            copies: &self.alone.copies,
+            agent: &self.agent,
             permits: &self.permits,
-            lineage: &self.lineage,
+            lineage: &self.alone.lineage,
             restores: &self.restores,
             old,
-            ask: self.settings.ask.unwrap_or(ASK),
+            ask: self.alone.settings.ask.unwrap_or(ASK),
         }
     }
 
     fn examiner(&self, action: &Action, deadline: Duration) -> Survivor<'_> {
         // Whatever is asked first and whatever next, all of it stays within the deadline.
-        Survivor { ask: self.settings.ask.unwrap_or(deadline / 3), ..self.survivor(action) }
+        Survivor { ask: self.alone.settings.ask.unwrap_or(deadline / 3), ..self.survivor(action) }
     }
 }
 
@@ -89,7 +76,7 @@ impl Adapter for Declaration {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { alone: Some(&self.settings), ..Roles::default() }
+        Roles { alone: Some(&self.alone.settings), ..Roles::default() }
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
@@ -97,7 +84,9 @@ impl Adapter for Declaration {
             return program.probe(action, deadline).await;
         }
         let attempt = Attempt::new(action.clone());
-        Observation::of(&self.system.observe(&attempt, Depth::Status, deadline).await.measures)
+        Observation::of(
+            &self.alone.system.observe(&attempt, Depth::Status, deadline).await.measures,
+        )
     }
 
     async fn prepare(
@@ -135,7 +124,8 @@ impl Adapter for Declaration {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let survivor = self.survivor(&prepared.action);
-        let done = DiskLock::during(self.disk.as_ref(), survivor.execute(prepared, order)).await;
+        let done =
+            DiskLock::during(self.alone.disk.as_ref(), survivor.execute(prepared, order)).await;
         self.restores.progress.clear();
         done
     }
@@ -150,11 +140,11 @@ impl Adapter for Declaration {
 
     async fn clean_up(&self, prepared: &Prepared) {
         let survivor = self.survivor(&prepared.action);
-        DiskLock::during(self.disk.as_ref(), survivor.clean_up(prepared)).await;
+        DiskLock::during(self.alone.disk.as_ref(), survivor.clean_up(prepared)).await;
     }
 
     fn starts_alone(&self, action: &Action) -> bool {
-        !is_reseat(action) && self.settings.procedure_for(action).is_none()
+        !is_reseat(action) && self.alone.settings.procedure_for(action).is_none()
     }
 
     fn copies(&self, kind: Kind) -> bool {
@@ -166,7 +156,7 @@ impl Adapter for Declaration {
     }
 
     fn device_time(&self, _action: &Action) -> Duration {
-        self.settings.extra_time
+        self.alone.settings.extra_time
     }
 
     fn progress(&self) -> Option<String> {
@@ -178,7 +168,7 @@ impl Adapter for Declaration {
         if is_reseat(&prepared.action) {
             return survivor.roll_back_reseat(&prepared.action).await;
         }
-        DiskLock::during(self.disk.as_ref(), survivor.roll_back(prepared, order)).await
+        DiskLock::during(self.alone.disk.as_ref(), survivor.roll_back(prepared, order)).await
     }
 
     async fn verify_rollback(

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
+use quorate_member::copies::space::{Space, copy_time};
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::alone::{Attempt, Liveness, Occasion, Request};
+use quorate_member::primitive::{
+    Action, ConditionResult, Declared, Precondition, Preflight, PrepareRefused, Witness,
+};
+use quorate_member::service::{MANAGERS, Service};
 
 use super::old_data::OldData;
 use super::survivor::{Survivor, parse};
-use crate::action::alone::{Attempt, Liveness, Occasion, Request};
-use crate::action::{
-    Action, ConditionResult, Declared, Order, Precondition, Preflight, PrepareRefused, Prepared,
-    Witness,
-};
-use crate::host::join::join_all;
-use crate::member::copies::space::{Space, copy_time};
-use crate::member::service::{MANAGERS, Service};
+use crate::action::{Order, Prepared};
 
 impl Survivor<'_> {
     /// Takes the witness and checks every precondition.
@@ -121,7 +121,7 @@ impl Survivor<'_> {
     ) -> Vec<(&'a String, Liveness)> {
         let mut asked = Vec::new();
         for &name in &names {
-            let hurried = may_hurry.then(|| self.lineage.agent.time_to_answer(&[name], self.ask));
+            let hurried = may_hurry.then(|| self.agent.time_to_answer(&[name], self.ask));
             asked.push(self.system.liveness(name, hurried.unwrap_or(self.ask)));
         }
         let answers = join_all(asked).await;

@@ -12,7 +12,7 @@
 //!   starts under this decision.
 //! * The verdict rests on a new measurement, and never on the answer of a step.
 //!
-//! A system supplies the primitives of [`StartAlone`](crate::action::alone::StartAlone). The [`Declaration`] joins
+//! A system supplies the primitives of [`StartAlone`](quorate_member::primitive::alone::StartAlone). The [`Declaration`] joins
 //! them with the host, and with one request in [`survivor`]. The procedure is in [`checks`], [`steps`], [`verdict`]
 //! and [`old_data`]. [`restore`] has what differs for a start on a backup, and [`rehearsal`] runs it on a copy.
 

@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::ProposalId;
+use quorate_member::copies::Copies;
+use quorate_member::host::pending::Pending;
+use quorate_member::primitive::{Measure, Witness};
+use quorate_member::service::MANAGERS;
 
 use super::survivor::Survivor;
-use crate::action::{Execution, Measure, MeasuredEffect, Order, Prepared, Witness};
-use crate::host::pending::Pending;
-use crate::member::copies::Copies;
-use crate::member::service::MANAGERS;
+use crate::action::{Execution, MeasuredEffect, Order, Prepared};
 use crate::remediations::data::{Directory, Swap};
 
 const NO_COPY: &str = "no copy of its data was taken, as when it goes on without a restart";

@@ -7,14 +7,14 @@
 use std::time::Duration;
 
 use quorate_attest::reading::Reading;
+use quorate_member::primitive::Action;
+use quorate_member::primitive::alone::{AloneSettings, Attempt, Depth, Flaw, StartAlone};
+use quorate_member::service::readiness::{POLL, until_up};
+use quorate_platform::wait::Wait;
 use serde::{Deserialize, Serialize};
 
 use super::survivor::is_up;
 use super::verdict::compare;
-use crate::action::Action;
-use crate::action::alone::{AloneSettings, Attempt, Depth, Flaw, StartAlone};
-use crate::member::service::readiness::{POLL, until_up};
-use crate::member::wait::Wait;
 
 /// The pause between two measurements.
 const AGAIN: Duration = Duration::from_millis(500);

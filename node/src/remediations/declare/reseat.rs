@@ -7,12 +7,13 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::primitive::alone::Depth;
+use quorate_member::primitive::{Action, Witness};
+use quorate_member::service::readiness::POLL;
+use quorate_platform::wait::Wait;
 
 use super::survivor::Survivor;
-use crate::action::alone::Depth;
-use crate::action::{Action, Execution, MeasuredEffect, Prepared, Witness};
-use crate::member::service::readiness::POLL;
-use crate::member::wait::Wait;
+use crate::action::{Execution, MeasuredEffect, Prepared};
 
 const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
 

@@ -9,19 +9,19 @@
 
 use quorate_attest::reading::weigh::BACKUP_HISTORY;
 use quorate_attest::reading::{Fork, Reading, Role};
+use quorate_member::host::disk_identity::resolved;
+use quorate_member::primitive::alone::{Attempt, Occasion, Request, Restore, Snapshot};
+use quorate_member::primitive::{Action, Measure, Preflight, PrepareRefused, Witness};
+use quorate_member::table::{AdapterConfigError, Table};
 use tokio::time::Instant;
 
 use super::old_data::swap_of;
 use super::survivor::Survivor;
-use crate::action::alone::{Attempt, Occasion, Request, Restore, Snapshot};
-use crate::action::{Action, Measure, Preflight, PrepareRefused, Witness};
-use crate::host::disk_identity::resolved;
-use crate::member::site::Site;
 use crate::reading::ended;
 use crate::remediations::data::{
     self, Backup, BackupError, Directory, Progress, Repository, remove_tree, with_work_folder,
 };
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The folder, in the work folder, into which the backup is unpacked.
 const FETCHED: &str = "fetched";
@@ -35,7 +35,7 @@ pub(crate) struct Restores {
 
 impl Restores {
     /// Returns those in the store of the `[adapter.data]` beside `table`.
-    pub(crate) fn beside(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+    pub(crate) fn beside(site: &AgentSite<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         Ok(Self { repository: data::repository_beside(site, table)?, ..Self::default() })
     }
 
@@ -137,8 +137,12 @@ impl Survivor<'_> {
             let notes = cluster.iter().filter_map(|(_, note)| note);
             forks.extend(notes.flat_map(|note| note.reading.forks.clone()));
         }
-        let mut kept =
-            since(backup.reading(), backup.manifest.decision, &forks, lineage.declared());
+        let mut kept = since(
+            backup.reading(),
+            backup.manifest.decision,
+            &forks,
+            self.lineage.agent.newest_declaration(),
+        );
         kept.role = Some(Role::Writer);
         kept
     }

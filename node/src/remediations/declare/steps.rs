@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quorate_attest::agent_statement::Answer;
+use quorate_member::copies::Copies;
+use quorate_member::host::patience;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::Declared;
+use quorate_member::primitive::alone::Attempt;
+use quorate_member::service::Service;
+use quorate_member::service::readiness::{POLL, until_up};
+use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
 use super::old_data::OldData;
 use super::survivor::{Survivor, is_up};
-use crate::action::alone::Attempt;
-use crate::action::{Adapter as _, Declared, Execution, Interruption, Order, Prepared};
-use crate::host::patience;
-use crate::host::program::Program;
-use crate::member::copies::Copies;
-use crate::member::service::Service;
-use crate::member::service::readiness::{POLL, until_up};
-use crate::member::wait::Wait;
+use crate::action::{Adapter as _, Execution, Interruption, Order, Prepared};
 use crate::remediations::external::exec::{Caller, ExecAdapter};
 
 const TOO_SLOW: &str = "the backup was not ready within the decision's window; propose it again \
@@ -214,7 +215,7 @@ impl Run<'_> {
             Ok(permission) => permission,
             Err(why) => return Execution::refused(why),
         };
-        let answered = gate(service, config).await.succeeds_for(order).await;
+        let answered = gate(service, config).await.succeeds_in(&order.step()).await;
         match (permission.withdraw(), answered) {
             (true, Ok(_)) => self.finish("permitted to go on alone").await,
             (_, answered) => {

@@ -7,17 +7,19 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::reading::declared::skip;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
+use quorate_member::copies::Copies;
+use quorate_member::lineage::Lineage;
+use quorate_member::primitive::alone::{AloneSettings, Attempt, Depth, Flaw, Seen, StartAlone};
+use quorate_member::primitive::{Action, Declared, PrepareRefused};
+use quorate_member::probe::Probe;
+use quorate_member::service::Service;
+use quorate_member::service::readiness::is_healthy;
 
 use super::lineage::forked;
 use super::old_data::OldData;
 use super::restore::Restores;
-use crate::action::alone::{AloneSettings, Attempt, Depth, Flaw, Seen, StartAlone};
-use crate::action::{Action, Declared, PermitOffers, PrepareRefused, Prepared};
-use crate::member::copies::Copies;
-use crate::member::service::Service;
-use crate::member::service::readiness::is_healthy;
-use crate::observe::lineage::Lineage;
-use crate::probe::Probe;
+use crate::action::{PermitOffers, Prepared};
+use crate::observe::agent_state::AgentState;
 
 /// The time limit of a status, where the caller has none.
 const STATUS: Duration = Duration::from_secs(10);
@@ -30,6 +32,7 @@ pub(super) struct Survivor<'a> {
     pub(super) member: &'a str,
     pub(super) service: Option<&'a Service>,
     pub(super) copies: &'a Copies,
+    pub(super) agent: &'a AgentState,
     pub(super) permits: &'a PermitOffers,
     pub(super) lineage: &'a Lineage,
     pub(super) restores: &'a Restores,

@@ -10,15 +10,16 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::reading::Reading;
+use quorate_member::primitive::alone::{Attempt, Depth, Flaw, Histories, Liveness, Seen};
+use quorate_member::primitive::{Declared, Measure, Witness};
+use quorate_member::service::readiness::PROBE;
+use quorate_member::text::list;
 use quorate_platform::resolve::timeout;
+use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
 use super::survivor::Survivor;
-use crate::action::alone::{Attempt, Depth, Flaw, Histories, Liveness, Seen};
-use crate::action::{Declared, Measure, MeasuredEffect, Prepared, Witness};
-use crate::member::service::readiness::PROBE;
-use crate::member::text::list;
-use crate::member::wait::Wait;
+use crate::action::{MeasuredEffect, Prepared};
 
 /// The time before the deadline in which no further measurement begins.
 const LAST_MEASUREMENT: Duration = Duration::from_secs(10);
@@ -220,7 +221,7 @@ impl Survivor<'_> {
 
     /// Returns the members that participate now by their agents' readings, the dead included.
     async fn participants(&self) -> Option<Vec<String>> {
-        let (readings, view) = (self.lineage.agent.readings()?, self.lineage.agent.view());
+        let (readings, view) = (self.agent.readings()?, self.agent.view());
         let all = timeout(PROBE, readings.fetch(view.history()?)).await.ok()?.ok()?;
         let found = all.current().filter(|(_, note)| note.reading.participating == Some(true));
         Some(found.map(|(name, _)| name.to_string()).collect())
@@ -237,7 +238,7 @@ impl Survivor<'_> {
     /// Records that the newest declaration has led to the data `now`. It needs only the witness and the log, so
     /// it also works after a crash.
     fn follow_history(&self, attempt: &Attempt, now: &Reading) {
-        let view = self.lineage.agent.view();
+        let view = self.agent.view();
         let known =
             self.settings.histories.as_ref().and_then(|it| view.history()?.cluster(&it.cluster));
         if let Some(survivor) = known.and_then(|it| it.standing.survivor.as_ref()) {

@@ -8,13 +8,13 @@
 
 use std::sync::Arc;
 
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::transport::HttpAddress;
 use serde::Deserialize;
 
 use super::exec::{Caller, ExecAdapter};
 use crate::action::Adapter;
-use crate::member::site::Site;
-use crate::remediations::table::{AdapterConfigError, Table};
-use crate::transport::HttpAddress;
+use crate::remediations::site::AgentSite;
 
 /// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -32,19 +32,22 @@ struct ServerConfig {
     readings: bool,
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     of(site, table, Caller::Http)
 }
 
 pub(crate) fn build_rpc(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     of(site, table, Caller::JsonRpc)
 }
 
 fn of(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     mut table: Table,
     caller: fn(HttpAddress) -> Caller,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {

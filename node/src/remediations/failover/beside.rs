@@ -9,11 +9,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::failover::GATE_PARAM;
+use quorate_member::primitive::{Action, Observation, Parameters, Preflight, PrepareRefused};
 
 use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
-    Preflight, PrepareRefused, Prepared, fencing,
+    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared, fencing,
 };
 use crate::observe::agent_state::AgentState;
 
@@ -32,7 +33,7 @@ impl FenceBeside {
             let (view, member) = (self.agent.view(), fencing::target_member(action));
             member.is_some_and(|it| view.isolations().of(&self.cluster, &it).is_some())
         } else {
-            action.param(fencing::GATE_PARAM).is_some()
+            action.param(GATE_PARAM).is_some()
         };
         if is_fence { &*self.fence } else { &*self.system }
     }

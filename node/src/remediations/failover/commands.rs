@@ -7,16 +7,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
+use quorate_member::host::program::Program;
+use quorate_member::last_copy::{self, Discardable};
+use quorate_member::primitive::MemberReader;
+use quorate_member::primitive::step::{Step, StepError};
+use quorate_member::replication::{Demotion, Group, Pace, Replication, Status};
+use quorate_member::route::{Route, RouteTable};
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 
-use crate::action::MemberReader;
-use crate::action::step::{Step, StepError};
-use crate::host::program::Program;
-use crate::member::last_copy::{self, Discardable};
-use crate::member::replication::{Demotion, Group, Pace, Replication, Status};
-use crate::member::route::{Route, RouteTable};
-use crate::member::site::Site;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The variable with the member that `status` or `follow` is about.
 const PEER: &str = "QUORATE_PEER";
@@ -51,7 +51,7 @@ struct Commands {
     demote: Option<Program>,
 }
 
-pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConfigError> {
+pub(super) fn group(site: &AgentSite<'_>, table: &Table) -> Result<Group, AdapterConfigError> {
     let read: CommandsTable = table.clone().read()?;
     let command =
         |key: &'static str, words: &[String]| Program::configured(site, table, key, words);

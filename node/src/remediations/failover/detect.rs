@@ -8,13 +8,13 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::Finding;
+use quorate_member::primitive::cluster::Detector;
 use tokio::time::Instant;
 
 use super::promote::Promote;
 use super::survey::SILENCE;
-use crate::action::Finding;
-use crate::action::role::Detector;
-use crate::host::join::join_all;
 
 const PRIMARY_LOST: &str = "primary-lost";
 /// The time limit of the survey for the primary's role.

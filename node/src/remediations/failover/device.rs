@@ -10,16 +10,16 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::key::KeyId;
 use quorate_attest::mutant;
+use quorate_member::host::program::{Output, Program};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::transport::secret;
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::action::Order;
-use crate::host::program::{Output, Program};
-use crate::member::site::Site;
-use crate::member::wait::Wait;
-use crate::remediations::table::{AdapterConfigError, Table};
-use crate::transport::secret;
+use crate::remediations::site::AgentSite;
 
 /// The default time limit of a `status`.
 const STATUS: Duration = Duration::from_secs(40);
@@ -121,7 +121,7 @@ pub(super) struct Device {
 
 impl Device {
     pub(super) fn new(
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         device: DeviceTable,
     ) -> Result<Self, AdapterConfigError> {

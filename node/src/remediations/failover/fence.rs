@@ -5,18 +5,19 @@ use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
+use quorate_member::host::confirmations::{Check, Standing};
+use quorate_member::peers::Peers;
+use quorate_member::primitive::{Action, Precondition, PrepareRefused};
+use quorate_member::probe::{Presence, Probe, Reading};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
 use super::device::{Device, DeviceTable, Power};
-use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fencing};
-use crate::host::confirmations::{Check, Standing};
+use crate::action::{Execution, Order, fencing};
 use crate::log::trust::Isolation;
-use crate::member::site::Site;
-use crate::member::wait::Wait;
 use crate::observe::agent_state::AgentState;
-use crate::observe::peers::Peers;
-use crate::probe::{Presence, Probe, Reading};
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The time limit of one look at a fenced member's address. A host without power never answers.
 const LOOK: Duration = Duration::from_millis(500);
@@ -42,10 +43,10 @@ pub(super) struct Fence {
 }
 
 impl Fence {
-    pub(super) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+    pub(super) fn new(site: &AgentSite<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         let peers = Peers::of(site, table);
         let probes = peers.all();
-        let agent = table.guarded().agent;
+        let agent = site.guarded.agent.clone();
         let mut devices = BTreeMap::new();
         for (name, device) in table.clone().read::<FenceTable>()?.devices {
             let member = name.parse::<MemberId>().ok();

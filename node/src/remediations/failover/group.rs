@@ -5,11 +5,12 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
+use quorate_member::copies::Copies;
+use quorate_member::primitive::DiskRead;
+use quorate_member::replication::{Demotion, Group, Pace, Status};
 
 use super::survey::ReplicationSurvey;
-use crate::action::{DiskRead, Order};
-use crate::member::copies::Copies;
-use crate::member::replication::{Demotion, Group, Pace, Status};
+use crate::action::Order;
 
 /// The time limit of one request, and of a reading of the disk.
 const ASK: Duration = Duration::from_secs(10);

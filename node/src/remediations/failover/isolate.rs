@@ -10,23 +10,26 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::remediation::Kind;
+use quorate_member::copies::{Copies, name_of};
+use quorate_member::host::start_lock;
+use quorate_member::primitive::failover::GATE_PARAM;
+use quorate_member::primitive::{
+    Action, Measure, Observation, Parameter, Parameters, Precondition, Preflight, PrepareRefused,
+    Witness,
+};
+use quorate_member::replication::Group;
+use quorate_member::service::Service;
+use quorate_platform::wait::Wait;
 
 use super::device::Power;
 use super::fence::{Fence, POLL};
 use super::group::{at_risk, can_demote, can_start, serves};
 use super::survey::ReplicationSurvey;
-use crate::action::fencing::{self, ATTEST_PARAM, GATE_PARAM};
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
-};
-use crate::host::{held, returning};
+use crate::action::fencing::{self, ATTEST_PARAM};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::log::trust::Succession;
-use crate::member::copies::{Copies, name_of};
-use crate::member::replication::Group;
-use crate::member::service::Service;
-use crate::member::wait::Wait;
 use crate::remediations::data::estimate;
+use crate::state::returning;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::IsolateMember, Kind::UnisolateMember],
@@ -209,7 +212,7 @@ impl Isolate {
     /// Checks that the own member neither runs nor is passing its gate.
     async fn is_stopped(&self) -> Result<String, String> {
         let own = &self.fence.own;
-        let is_quiet = held::nobody_starts(self.fence.agent.data_dir()?).unwrap_or(false);
+        let is_quiet = start_lock::nobody_starts(self.fence.agent.data_dir()?).unwrap_or(false);
         if !is_quiet || self.service()?.is_starting_or_running().await {
             return Err(format!("{own} is running or starting"));
         }

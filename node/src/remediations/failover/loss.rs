@@ -5,12 +5,12 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_member::replication::Group;
+use quorate_platform::wait::Wait;
 
 use super::fence::{Fence, POLL};
 use super::survey::ReplicationSurvey;
 use crate::log::trust::Succession;
-use crate::member::replication::Group;
-use crate::member::wait::Wait;
 
 /// How long the agent of a stopped primary gets to report its disk.
 const DISK: Duration = Duration::from_secs(10);

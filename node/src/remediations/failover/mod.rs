@@ -22,20 +22,21 @@ mod survey;
 
 use std::sync::Arc;
 
+pub(crate) use quorate_member::primitive::failover::PARAMETERS;
+use quorate_member::replication::Group;
+use quorate_member::service::Service;
+use quorate_member::table::{AdapterConfigError, Table};
+
 pub(crate) use self::beside::FenceBeside;
 use self::fence::Fence;
 pub(crate) use self::isolate::PARAMETERS as FENCE_PARAMETERS;
-pub(crate) use self::promote::PARAMETERS;
 pub(crate) use self::proof::PowerProofs;
 use crate::action::Adapter;
-use crate::member::replication::Group;
-use crate::member::service::Service;
-use crate::member::site::Site;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// Builds `[adapter.fence]`. Without a system's `group`, it uses that of `[adapter.failover]`.
 pub(crate) fn build_fence(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: &Table,
     group: Option<Group>,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
@@ -48,13 +49,16 @@ pub(crate) fn build_fence(
     Ok(Arc::new(isolate::Isolate { fence: Fence::new(site, table)?, service, group }))
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     promoter(site, &table, commands::group(site, &table)?)
 }
 
 /// Builds the adapter that promotes a standby of `group`.
 pub(crate) fn promoter(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: &Table,
     group: Group,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {

@@ -10,6 +10,14 @@ use quorate_attest::id::MemberId;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, PreflightFailure};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::failover::{PARAMETERS, TO_PARAM};
+use quorate_member::primitive::operation::Operations;
+use quorate_member::primitive::step::StepError;
+use quorate_member::primitive::{
+    Action, Measure, MemberReader, Observation, Precondition, Preflight, PrepareRefused, Witness,
+};
+use quorate_member::replication::{Group, Pace};
+use quorate_platform::wait::Wait;
 use tokio::sync::Mutex;
 
 use super::detect::Watch;
@@ -17,34 +25,9 @@ use super::fence::{Fence, POLL, attest_instead};
 use super::group::{serves, unblock, warnings};
 use super::loss;
 use super::survey::ReplicationSurvey;
-use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
-use crate::action::operation::Operations;
 use crate::action::role::Roles;
-use crate::action::step::StepError;
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, MemberReader, Observation,
-    Order, Parameter, Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
-};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::log::trust::Succession;
-use crate::member::replication::{Group, Pace};
-use crate::member::wait::Wait;
-
-const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
-const TO: &str = "the standby to promote; by default the most advanced one";
-const LOSS: &str = "the acknowledged data that may be lost; by default none";
-
-pub(crate) const PARAMETERS: Parameters = Parameters {
-    kinds: &[Kind::Failover, Kind::ActivateRegion],
-    known: &[
-        Parameter::required(Kind::Failover, GATE_PARAM, GATE),
-        Parameter::optional(Kind::Failover, TO_PARAM, TO),
-        Parameter::optional(Kind::Failover, ACCEPT_LOSS_PARAM, LOSS),
-        Parameter::required(Kind::ActivateRegion, GATE_PARAM, GATE),
-        Parameter::required(Kind::ActivateRegion, LOST_PARAM, "the members to fence, as n1,n2"),
-        Parameter::optional(Kind::ActivateRegion, TO_PARAM, TO),
-    ],
-    hands_on: false,
-};
 
 /// The witness's greatest position among the standbys.
 const POSITION: &str = "position";
@@ -355,10 +338,10 @@ impl Adapter for Promote {
     fn roles(&self) -> Roles<'_> {
         let is_member = self.group.members.contains(&self.fence.own);
         let reader: &dyn MemberReader = &*self.group.driver;
-        let group: &dyn Operations = &self.group;
+        let restarts: &dyn Operations = self;
         Roles {
             // A driver that sees no disk has nothing to check, and must not displace another judge.
-            restarts: (is_member && self.group.reads_disks()).then_some(group),
+            restarts: (is_member && self.group.reads_disks()).then_some(restarts),
             detector: Some(self),
             reader: is_member.then_some(reader),
             rehearsal: self.group.rehearsal.as_deref(),

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::mutant;
+use quorate_member::host::confirmations::Check;
+use quorate_member::table::{AdapterConfigError, Table};
 use tokio::time::Instant;
 
 use super::device::{Device, Power};
 use super::fence::Fence;
-use crate::host::confirmations::Check;
-use crate::member::site::Site;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The power devices of the other members' hosts.
 #[derive(Debug, Clone)]
 pub(crate) struct PowerProofs(pub(super) Fence);
 
 impl PowerProofs {
-    pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+    pub(crate) fn new(site: &AgentSite<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         Fence::new(site, table).map(Self)
     }
 

@@ -3,22 +3,22 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
+use quorate_member::primitive::{Action, Precondition, PrepareRefused, Witness};
 
 use super::group::can_start;
-use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
-use crate::action::{Action, Precondition, PrepareRefused, Witness};
-use crate::member::replication::Group;
+use super::promote::Promote;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Operations for Group {
+impl Operations for Promote {
     async fn examine(
         &self,
         _action: &Action,
         _before: Option<&Witness>,
         _deadline: Duration,
     ) -> Result<Examined, PrepareRefused> {
-        let lack = can_start(self).await.err();
+        let lack = can_start(&self.group).await.err();
         let conditions = lack.map(|why| Precondition::of("has-data", Err(why)));
         Ok(Examined::new(Witness::default(), conditions.into_iter().collect()))
     }

@@ -7,16 +7,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{
+    Action, Measure, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
+};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
-use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MeasuredEffect, Observation, Order,
-    Parameter, Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
-};
-use crate::host::program::Program;
-use crate::member::site::Site;
-use crate::member::wait::Wait;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::remediations::site::AgentSite;
 
 const OLD: &str = "old-key";
 const NEW: &str = "new-key";
@@ -46,7 +46,10 @@ struct RevokeKey {
     revoke: Program,
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let read: RevokeTable = table.clone().read()?;
     Ok(Arc::new(RevokeKey {
         list: Program::configured(site, &table, "list", &read.list)?,
@@ -118,7 +121,7 @@ impl Adapter for RevokeKey {
             Ok(now) if missing(&prepared.action, &now).is_none() => {
                 Execution::new(Answer::AlreadyApplied, "the key is revoked already")
             }
-            Ok(_) => self.revoke.about(&prepared.action).apply(order).await,
+            Ok(_) => self.revoke.about(&prepared.action).perform(&order.step()).await.into(),
         }
     }
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
+use quorate_member::host::join::join_all;
+use quorate_member::primitive::{Measure, Witness};
+use quorate_member::replication::{Group, Status};
+use quorate_platform::wait::Wait;
 
 use super::fence::{Fence, POLL};
-use crate::action::{Measure, Witness};
-use crate::host::join::join_all;
-use crate::member::replication::{Group, Status};
-use crate::member::wait::Wait;
 
 /// How long a primary must have sent nothing to any standby, to count as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);

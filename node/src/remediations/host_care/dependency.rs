@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
+use quorate_member::probe::Probe;
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::transport::Access;
 use serde::Deserialize;
 
 use super::{ASK, Change, Remedy};
-use crate::action::{Action, Measure, Order, Precondition, PrepareRefused, Prepared, Witness};
-use crate::host::program::Program;
-use crate::member::site::Site;
-use crate::probe::Probe;
-use crate::remediations::table::{AdapterConfigError, Table};
-use crate::transport::Access;
+use crate::action::{Order, Prepared};
+use crate::remediations::site::AgentSite;
 
 const COUNT: &str = "count";
 
@@ -37,7 +38,7 @@ pub(super) struct Dependency {
 
 impl Dependency {
     pub(super) fn new(
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         access: &Access,
         config: DependencyTable,
@@ -95,7 +96,7 @@ impl Remedy for Dependency {
         if let Ok(works) = self.is_cured(action, ASK).await {
             return Err(works);
         }
-        Ok(Change::Made(self.restart.about(action).apply(order).await))
+        Ok(Change::Made(self.restart.about(action).perform(&order.step()).await.into()))
     }
 
     async fn is_intact(&self, before: &Prepared) -> Result<(), String> {

@@ -8,16 +8,17 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::Digest;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::sweep::{ProtectedPaths, Rule, Selection};
 use super::{Change, Remedy};
-use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
-use crate::host::program::Program;
-use crate::member::site::Site;
+use crate::action::{Execution, Order};
 use crate::remediations::data;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 /// The most files that a witness names for one rule. Its digest covers all.
 const NAMED_MAX: usize = 20;
@@ -49,7 +50,7 @@ pub(super) struct Disk(BTreeMap<String, CleanupPolicy>);
 impl Disk {
     /// Returns the remedy, if there is a rule.
     pub(super) fn new(
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         tables: BTreeMap<String, CleanTable>,
     ) -> Result<Option<Self>, AdapterConfigError> {

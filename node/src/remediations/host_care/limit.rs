@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
+use quorate_member::host::program::Program;
+use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 
 use super::trial::Trial;
 use super::{ASK, Change, Remedy};
-use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
-use crate::host::program::Program;
-use crate::member::site::Site;
-use crate::member::undo_timer::UndoFile;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::action::{Execution, Order};
+use crate::remediations::site::AgentSite;
+use crate::remediations::undo_timer::UndoFile;
 
 pub(super) const LIMIT: &str = "limit";
 pub(super) const VALUE: &str = "value";
@@ -42,7 +43,7 @@ pub(super) struct Limit {
 
 impl Limit {
     pub(super) fn new(
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         name: &str,
         config: LimitTable,

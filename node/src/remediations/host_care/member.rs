@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::primitive::{Action, Measure, Witness};
+use quorate_member::probe::Probe;
 
-use crate::action::{Action, Measure, Prepared, Witness};
-use crate::probe::Probe;
+use crate::action::Prepared;
 use crate::remediations::restart::judge::RestartJudge;
 
 const WORKS: &str = "member-works";

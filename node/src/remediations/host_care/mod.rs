@@ -4,7 +4,7 @@
 //! through a stability window, and harmful if a member that worked before no longer does.
 //!
 //! The plans of these kinds name no rollback, and a broken network could keep its order from
-//! arriving. So a reversible change is made on trial: an [undo timer](crate::member::undo_timer) takes it back
+//! arriving. So a reversible change is made on trial: an [undo timer](crate::remediations::undo_timer) takes it back
 //! unless the agent confirms it in time.
 
 mod dependency;
@@ -24,21 +24,21 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{
+    Action, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
+};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::text::list;
+use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
 use self::member::Member;
 use self::trial::Trial;
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Witness,
-};
-use crate::member::site::Site;
-use crate::member::text::list;
-use crate::member::undo_timer::UndoFile;
-use crate::member::wait::Wait;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::remediations::named::{OwnTargets, check_name, choose};
 use crate::remediations::restart::judge::RestartJudge;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
+use crate::remediations::undo_timer::UndoFile;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::RestartDependency, Kind::CleanDisk, Kind::SetLimits, Kind::RepairNetwork],
@@ -137,7 +137,7 @@ pub(crate) fn cleans_disks(tables: &BTreeMap<String, toml::Value>) -> bool {
 }
 
 pub(crate) fn build(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     mut table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let access = table.take_access(site)?;
@@ -160,7 +160,7 @@ pub(crate) fn build(
         dependencies: BTreeMap::new(),
         member: Member {
             probe: site.probe.own.clone(),
-            judge: RestartJudge::among(&table.guarded().adapters),
+            judge: RestartJudge::among(&site.guarded.adapters),
         },
         own: OwnTargets::of(site),
         settle: Duration::from_millis(settle_ms),

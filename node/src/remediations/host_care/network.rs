@@ -6,19 +6,20 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{Digest, MemberId};
+use quorate_member::host::join::join_all;
+use quorate_member::host::program::Program;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
+use quorate_member::probe::Reading;
+use quorate_member::table::{AdapterConfigError, Table};
 use quorate_platform::file;
 use serde::Deserialize;
 
 use super::trial::Trial;
 use super::{ASK, Change, Remedy};
-use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
-use crate::host::join::join_all;
-use crate::host::program::Program;
-use crate::member::site::Site;
-use crate::member::undo_timer::UndoFile;
-use crate::observe::peers::Peers;
-use crate::probe::Reading;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::action::{Execution, Order};
+use crate::remediations::site::AgentSite;
+use crate::remediations::undo_timer::UndoFile;
 
 pub(super) const DIGEST: &str = "rules-digest";
 
@@ -48,7 +49,7 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn new(
-        site: &Site<'_>,
+        site: &AgentSite<'_>,
         table: &Table,
         config: NetworkTable,
     ) -> Result<Self, AdapterConfigError> {

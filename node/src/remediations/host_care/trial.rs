@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Answer;
+use quorate_member::host::program::Program;
 
 use crate::action::{Execution, Order};
-use crate::host::program::Program;
-use crate::member::undo_timer::{Undo, UndoFile};
+use crate::remediations::undo_timer::{Undo, UndoFile};
 
 /// The time limit of an undo after a crash.
 const UNDO: Duration = Duration::from_secs(30);

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use quorate_attest::declaration::CONTENTS;
+use quorate_member::membership::{Membership, OldData, Survey};
+use quorate_member::primitive::{
+    Action, ConditionResult, Measure, Precondition, Preflight, Witness,
+};
 
 use super::Rejoin;
 use super::place::{empty_place_conditions, place_conditions, seat_conditions, with_marker};
-use crate::action::{Action, ConditionResult, Measure, Precondition, Preflight, Witness};
-use crate::member::membership::{Membership, OldData, Survey};
 
 /// The witness's name for the ids that the member had before.
 const OLD_ID: &str = "old-id";
@@ -22,13 +24,6 @@ pub(super) type Surveyed<'a> = (Survey, Box<dyn Membership + 'a>);
 pub(super) fn old_ids(witness: &Witness) -> Vec<u64> {
     let ids = witness.get(OLD_ID).value().unwrap_or_default().split(' ');
     ids.filter_map(|id| id.parse().ok()).collect()
-}
-
-impl Survey {
-    /// Returns everything that must hold at the start.
-    pub(super) fn conditions(&self) -> Vec<Precondition> {
-        [self.preflight.preconditions.as_slice(), &self.waits].concat()
-    }
 }
 
 impl Rejoin {

@@ -30,14 +30,16 @@ use async_trait::async_trait;
 use quorate_attest::declaration::{CONTENTS, EMPTY};
 use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::GateConfig;
+use quorate_member::membership::Joiner;
+use quorate_member::primitive::{
+    Action, Observation, Parameter, Parameters, Preflight, PrepareRefused,
+};
 
 use self::place::empty_place_conditions;
 use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameter,
-    Parameters, Plan, Preflight, PrepareRefused, Prepared, plan_of,
+    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared, plan_of,
 };
-use crate::host::GateConfig;
-use crate::member::membership::Joiner;
 
 const METHOD: &str = "method";
 

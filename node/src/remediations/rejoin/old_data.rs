@@ -5,12 +5,12 @@ use std::io;
 use std::path::Path;
 
 use quorate_attest::reading::{Fork, Reading};
+use quorate_member::forensic::{REFUTED, STAGING};
+use quorate_member::host::disk_identity::{REPLACING, entries, resolved};
+use quorate_member::membership::{Membership, OldData, Survey};
 
 use super::Rejoin;
 use crate::action::Order;
-use crate::host::disk_identity::{REPLACING, entries, resolved};
-use crate::member::forensic::{REFUTED, STAGING};
-use crate::member::membership::{Membership, OldData, Survey};
 use crate::reading::ended;
 
 impl Rejoin {
@@ -44,8 +44,10 @@ impl Rejoin {
     /// Returns whether the member may start on its `own` data.
     fn may_keep(&self, own: &Reading, cluster: &Reading) -> bool {
         let lineage = &self.joiner.lineage;
-        let last = lineage.agent.readings().and_then(|readings| readings.own());
-        last.is_some_and(|last| is_prefix(own, cluster, last.decided, lineage.declared()))
+        let last = lineage.agent.remembered().and_then(|memory| memory.own);
+        last.is_some_and(|last| {
+            is_prefix(own, cluster, last.decided, lineage.agent.newest_declaration())
+        })
     }
 
     /// Kills the member and empties its directories. Quorate's files go last, so that an interrupted wipe

@@ -7,13 +7,12 @@ use quorate_attest::declaration::{CONTENTS, EMPTY, Readmission};
 use quorate_attest::history::Readmitted;
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
+use quorate_member::host::disk_identity::REPLACING;
+use quorate_member::host::{Contents, GateConfig, Place};
+use quorate_member::primitive::{Action, ConditionResult, Measure, Precondition, Witness};
 use quorate_proto::shell;
 
-use crate::action::{
-    Action, ConditionResult, Execution, Measure, MeasuredEffect, Precondition, Prepared, Witness,
-};
-use crate::host::disk_identity::REPLACING;
-use crate::host::{Contents, GateConfig, Place};
+use crate::action::{Execution, MeasuredEffect, Prepared};
 
 const HOST: &str = "host";
 const DIRECTORY: &str = "directory";

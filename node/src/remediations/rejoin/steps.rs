@@ -5,16 +5,17 @@ use std::time::Duration;
 use std::{fs, io};
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::host::patience;
+use quorate_member::membership::{Entry, Membership, Promotion, Survey};
+use quorate_member::primitive::Precondition;
+use quorate_member::primitive::step::Step;
 use quorate_platform::file;
 use tokio::time::Instant;
 
 use super::Rejoin;
 use super::check::{EACH, Surveyed, old_ids};
 use super::place::{has_opened_gate, open_gate};
-use crate::action::step::Step;
-use crate::action::{Execution, Interruption, Order, Precondition, Prepared};
-use crate::host::patience;
-use crate::member::membership::{Entry, Membership, Promotion, Survey};
+use crate::action::{Execution, Interruption, Order, Prepared};
 
 /// The time for removing a new member again. At most a quarter of an order's deadline is set aside for it.
 const UNDO: Duration = Duration::from_secs(10);

@@ -6,19 +6,19 @@ use std::sync::Arc;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
+use quorate_member::host::{ProcessConfig, Supervisor};
+use quorate_member::lineage::Lineage;
+use quorate_member::membership::{
+    Compared, Entry, Goal, Joins, Membership, OldData, Promotion, Standing, Survey,
+};
+use quorate_member::primitive::step::Step;
+use quorate_member::primitive::{Precondition, Witness};
+use quorate_member::service::Service;
+use quorate_member::stop_check::Remains;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::*;
-use crate::action::step::Step;
-use crate::action::{Precondition, Witness};
-use crate::host::{ProcessConfig, Supervisor};
-use crate::member::membership::{
-    Compared, Entry, Goal, Joins, Membership, OldData, Promotion, Standing, Survey,
-};
-use crate::member::service::Service;
-use crate::member::stop_check::Remains;
-use crate::observe::lineage::Lineage;
 
 const OLD: u64 = 1;
 const NEW: u64 = 2;

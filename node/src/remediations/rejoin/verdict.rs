@@ -6,14 +6,14 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::membership::{Compared, Goal, Membership, Promotion, Standing, Survey};
+use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
 use super::Rejoin;
 use super::check::EACH;
 use super::place::has_opened_gate;
 use crate::action::{MeasuredEffect, Prepared};
-use crate::member::membership::{Compared, Goal, Membership, Promotion, Standing, Survey};
-use crate::member::wait::Wait;
 
 /// The pause between two measurements, each of which may scan all data on two members.
 const AGAIN: Duration = Duration::from_millis(500);

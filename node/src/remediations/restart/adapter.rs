@@ -6,15 +6,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, Observation, Parameters, PrepareRefused};
+use quorate_member::service::Manager;
+use quorate_member::text::list;
 
 use super::Target;
 use crate::action::role::{MemberControl, Roles};
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
-    PrepareRefused, Prepared,
-};
-use crate::member::service::Manager;
-use crate::member::text::list;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::observe::agent_state::AgentState;
 
 /// Restarts the member beside this agent, and the services that it depends on.

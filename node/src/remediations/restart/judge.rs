@@ -1,7 +1,7 @@
 //! The part of a restart that concerns the member's data and its cluster.
 //!
 //! The member's manager shows that another run answers. The system's
-//! [`Operations`](crate::action::operation::Operations) then show whether that run has its data.
+//! [`Operations`](quorate_member::primitive::operation::Operations) then show whether that run has its data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::operation::Examined;
+use quorate_member::primitive::restart::SIGNING_STATE;
+use quorate_member::primitive::{
+    Action, Observation, Parameters, Precondition, PrepareRefused, Witness,
+};
 use tokio::time::Instant;
 
-use crate::action::operation::Examined;
-use crate::action::restart::SIGNING_STATE;
 use crate::action::role::Roles;
-use crate::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Witness,
-};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::remediations::operation::await_effect;
 
 /// The adapter of a system that can tell whether its member works and has its data.

@@ -11,13 +11,13 @@
 use std::fmt;
 use std::time::Duration;
 
+use quorate_member::host::patience;
+use quorate_member::primitive::{Measure, Witness};
+use quorate_member::probe::{Examination, Reading};
+use quorate_member::status::Status;
 use tokio::time::Instant;
 
 use super::{ANSWER, Target};
-use crate::action::{Measure, Witness};
-use crate::host::patience;
-use crate::member::status::Status;
-use crate::probe::{Examination, Reading};
 
 const ANSWERS: &str = "answers";
 const ACTIVE: &str = "active";

@@ -1,6 +1,6 @@
 //! The restart of a member or of a service that it depends on: one procedure for every manager.
 //!
-//! It compares the ids of [runs](crate::member::status), because neither a manager's answer nor a queued
+//! It compares the ids of [runs](quorate_member::status), because neither a manager's answer nor a queued
 //! job proves anything, and a crash loop is up now and then too.
 //!
 //! 1. [`Target::condition`]: a restart is due if it is planned, or if the service does not work although
@@ -25,19 +25,18 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, ConditionResult, Precondition};
+use quorate_member::probe::Probe;
+use quorate_member::replace::Replacement;
+use quorate_member::service::Service;
+use quorate_member::startup::{StartWait, Startup};
+use quorate_member::status::{Status, UNNAMED};
+use quorate_platform::wait::Wait;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::look::Look;
-use crate::action::{
-    Action, ConditionResult, Execution, MeasuredEffect, Order, Plan, Precondition, Prepared,
-};
-use crate::member::replace::Replacement;
-use crate::member::service::Service;
-use crate::member::startup::{StartWait, Startup};
-use crate::member::status::{Status, UNNAMED};
-use crate::member::wait::Wait;
-use crate::probe::Probe;
+use crate::action::{Execution, MeasuredEffect, Order, Plan, Prepared};
 
 /// The time limit of one probe before the stop and after the start. A hung member must not use up the deadline.
 const ANSWER: Duration = Duration::from_secs(3);

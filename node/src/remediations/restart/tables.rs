@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_attest::remediation::Kind;
+use quorate_member::host::Supervisor;
+use quorate_member::primitive::Parameters;
+use quorate_member::probe::Probe;
+use quorate_member::service::{Manager, Service};
+use quorate_member::service_commands::{CommandsConfig, MemberCommands, TABLE};
+use quorate_member::systemd_unit::{MemberUnit, system_bus};
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 
 use super::Target;
 use super::adapter::RestartAdapter;
-use crate::action::{Adapter, Parameters};
-use crate::host::Supervisor;
-use crate::member::service::{Manager, Service};
-use crate::member::service_commands::{CommandsConfig, MemberCommands, TABLE};
-use crate::member::site::Site;
-use crate::member::systemd_unit::{MemberUnit, system_bus};
+use crate::action::Adapter;
 use crate::observe::agent_state::AgentState;
-use crate::probe::Probe;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 pub(crate) const SYSTEMD_PARAMETERS: Parameters =
@@ -41,10 +42,10 @@ struct SystemdConfig {
     #[serde(default)]
     dependency: BTreeMap<String, DependencyConfig>,
     /// Milliseconds within which a restarted unit must be active and answer.
-    #[serde(default = "crate::host::number::<30_000>")]
+    #[serde(default = "quorate_member::host::number::<30_000>")]
     start_ms: u64,
     /// Milliseconds for which it then must stay so.
-    #[serde(default = "crate::host::number::<30_000>")]
+    #[serde(default = "quorate_member::host::number::<30_000>")]
     stable_ms: u64,
 }
 
@@ -67,7 +68,7 @@ impl RestartAdapter {
 }
 
 pub(crate) fn build_service(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let config: CommandsConfig = table.clone().read()?;
@@ -84,7 +85,7 @@ pub(crate) fn build_service(
 }
 
 pub(crate) fn build_systemd(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     mut table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let access = table.take_access(site)?;
@@ -119,13 +120,13 @@ pub(crate) fn build_systemd(
         let unit = MemberUnit { address: config.address.clone(), name, agent_dir: None };
         targets.insert(key, Target::new(Service::alone(Manager::Unit(unit)), probe, times));
     }
-    let (parameters, agent) = (SYSTEMD_PARAMETERS, table.guarded().agent);
+    let (parameters, agent) = (SYSTEMD_PARAMETERS, site.guarded.agent.clone());
     Ok(Arc::new(RestartAdapter { name: "systemd", parameters, gaps, targets, agent }))
 }
 
 /// Checks that a start and the whole stability window fit into the time to verify.
 fn checked_times(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: &Table,
     start_ms: u64,
     stable_ms: u64,

@@ -5,18 +5,19 @@ use std::path::Path;
 
 use quorate_attest::id::ProposalId;
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
+use quorate_member::host::{ProcessConfig, Running, Supervisor};
+use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
+use quorate_member::primitive::restart::Voters;
+use quorate_member::primitive::{Measure, PrepareRefused, Witness};
+use quorate_member::probe::Reading;
+use quorate_member::service_commands::RunState;
+use quorate_member::systemd_bus::State;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::RestartAdapter;
 use super::*;
-use crate::action::operation::{Comparison, Examined, Found, Operations, Watch};
-use crate::action::restart::Voters;
-use crate::action::{Adapter as _, Measure, PrepareRefused, Witness};
-use crate::host::{ProcessConfig, Running, Supervisor};
-use crate::member::service_commands::RunState;
-use crate::member::systemd_bus::State;
-use crate::probe::Reading;
+use crate::action::Adapter as _;
 use crate::remediations::operation::await_effect;
 
 const SOON: Duration = Duration::from_secs(5);
@@ -105,7 +106,7 @@ async fn a_restart_whose_checks_used_up_its_time_is_refused() {
     let adapter = adapter(base.path(), health);
     let prepared = prepared(&RestartAdapter::of_process("n1", supervisor(base.path()), None)).await;
     tokio::time::pause();
-    let (done, _) = crate::host::patience::starved(adapter.execute(&prepared, &order())).await;
+    let (done, _) = quorate_world::load::starved(adapter.execute(&prepared, &order())).await;
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert!(done.detail.contains("action.execute_ms"), "{done:?}");
     assert_eq!(supervisor(base.path()).find(), None, "nothing was started");

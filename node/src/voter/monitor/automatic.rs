@@ -15,19 +15,19 @@ use quorate_attest::number::{DecisionNumber, Incarnation};
 use quorate_attest::proposal::{Param, Proposal, Target};
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
+use quorate_member::host::confirmations::Check;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{Surroundings, Suspicion, surroundings};
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
 use crate::gate::disk::is_restart_futile;
-use crate::host::confirmations::Check;
 use crate::log::quorum::{OpenProposal, Stage};
 use crate::log::trust::View;
 use crate::observe::own_health::needs_restart;
 use crate::playbook::{Due, Lookup, Playbook, Step};
-use crate::probe::Reading;
-use crate::probe::detect::{Surroundings, Suspicion, surroundings};
 use crate::reading::Readings;
 use crate::voter::executors::Roster;
 

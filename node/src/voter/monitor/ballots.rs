@@ -8,13 +8,13 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::vote::{Vote, VoteChoice};
+use quorate_member::primitive::Action;
 use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
 use super::lag::LagCheck;
 use super::loss::LossCheck;
 use super::{CallResult, CallState, Monitor, MonitorState, VoteProgress, beside};
-use crate::action::Action;
 use crate::adapters::OFFENCES_FILE;
 use crate::journal::JournalHalt;
 use crate::log::quorum::{Asked, Stage};

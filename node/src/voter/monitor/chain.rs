@@ -8,12 +8,12 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
 use quorate_attest::id::{MemberId, Word};
+use quorate_member::primitive::chain::{ChainState, Peer};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Monitor;
-use crate::action::chain::{ChainState, Peer};
 use crate::reading::{Readings, follow_chain};
 
 /// The shortest time between two changes of the facts, each of which is replicated.

@@ -11,10 +11,10 @@ use quorate_attest::charter::Charter;
 use quorate_attest::history::{ClusterHistory, History};
 use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId, Word};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::chain::{ChainState, Conflict};
 use tokio::time::{Instant, timeout};
 
 use super::{Monitor, MonitorState, beside};
-use crate::action::chain::{ChainState, Conflict};
 use crate::adapters::EvidenceCheck;
 use crate::log::quorum::{Quorum, Stage};
 use crate::log::trust::View;
@@ -229,8 +229,9 @@ impl Submission {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::primitive::chain::ValidatorName;
+
     use super::*;
-    use crate::action::chain::ValidatorName;
 
     #[test]
     fn a_restart_excuses_no_height_after_its_first_conflict() {

@@ -10,17 +10,17 @@ use quorate_attest::history::History;
 use quorate_attest::proposal::{CRASHED_PARAM, Param, Proposal};
 use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::confirmations::Check;
+use quorate_member::primitive::HUNG_PARAM;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{MemberView, Suspicion};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::automatic::{ProposalIntent, target_of};
 use super::{CallResult, Monitor, MonitorState, beside};
-use crate::action::HUNG_PARAM;
-use crate::host::confirmations::Check;
 use crate::log::quorum::Stage;
 use crate::playbook::{Due, Lookup};
-use crate::probe::Reading;
-use crate::probe::detect::{MemberView, Suspicion};
 
 /// The pause between two attempts. Coordinators may refuse a start.
 const RETRY: Duration = Duration::from_secs(5);
@@ -43,7 +43,7 @@ impl Monitor {
         };
         let Some(health) = agent.own_health().get() else { return };
         if self.awaits_start(state, history, now)
-            || agent.has_wrong_data()
+            || agent.link().has_wrong_data()
             || agent.confirmations().counts(Check::Probe, &self.member).is_err()
         {
             return;

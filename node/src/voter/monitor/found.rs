@@ -9,13 +9,14 @@ use quorate_attest::history::History;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::patience;
+use quorate_member::primitive::Finding;
 use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
 use super::{CallResult, CallState, Monitor, MonitorState, beside};
-use crate::action::{Adapter, Finding};
+use crate::action::Adapter;
 use crate::config::Automation;
-use crate::host::patience;
 use crate::playbook::Due;
 
 /// Between two looks.

@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorate_attest::id::AdapterName;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::Action;
 
 use super::lag::LagCheck;
-use crate::action::{Action, Adapter, plan_of};
+use crate::action::{Adapter, plan_of};
 use crate::adapters::Adapters;
-use crate::host::patience::timeout;
 use crate::voter::vote::{BanCase, Ground, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
@@ -140,13 +141,14 @@ async fn within<T>(
 mod tests {
     use std::future::pending;
 
+    use quorate_member::host::patience;
+
     use super::*;
-    use crate::host::patience;
 
     #[tokio::test(start_paused = true)]
     async fn a_starved_voter_waits_for_surveys_with_a_silent_node() {
         let survey = || patience::timeout(Duration::from_secs(2), pending::<()>());
         let check = async { Ok(survey().await.is_err() && survey().await.is_err()) };
-        assert_eq!(patience::starved(within(MEASURE, check)).await.0, Ok(true));
+        assert_eq!(quorate_world::load::starved(within(MEASURE, check)).await.0, Ok(true));
     }
 }

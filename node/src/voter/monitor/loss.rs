@@ -9,9 +9,9 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::weigh::{self, Change};
 use quorate_attest::reading::{Role, Source};
 use quorate_attest::remediation::Touch;
+use quorate_member::probe::detect::MemberView;
 
 use super::{Monitor, MonitorState};
-use crate::probe::detect::MemberView;
 use crate::reading::Readings;
 
 /// The longest delay of a vote by coordinators that do not answer. The executor asks again anyway.

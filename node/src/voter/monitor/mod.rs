@@ -34,6 +34,9 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::Sequence;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::{Clock, Step, Steps};
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{Agreement, Change, Liveness, Settings};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -43,14 +46,11 @@ use super::observe::{Attention, Observer};
 use super::vote::Guard;
 use crate::adapters::Adapters;
 use crate::config::Automation;
-use crate::host::clock::{Clock, Step, Steps};
-use crate::host::hold::{Standstill, StopDelivery};
 use crate::journal::{Journal, JournalHalt, JournalHandle};
 use crate::log::quorum::{Asked, OpenProposal, Quorum, Sightings, Taken};
 use crate::log::trust::View;
 use crate::playbook::Registry;
-use crate::probe::Reading;
-use crate::probe::detect::{Agreement, Change, Liveness, Settings};
+use crate::state::hold::{Standstill, StopDelivery};
 
 /// The health monitor and voter.
 #[allow(missing_docs, reason = "the names describe the fields")]

@@ -4,16 +4,16 @@ use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::watch::HostMode;
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::Suspicion;
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
 use crate::gate::grounds::report_roster;
-use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
 use crate::observe::own_health::needs_restart;
-use crate::probe::Reading;
-use crate::probe::detect::Suspicion;
 use crate::reading::Readings;
+use crate::state::hold::{Standstill, StopDelivery, enough};
 use crate::voter::observe::{Observer, add_place, facts, fit};
 
 impl Monitor {

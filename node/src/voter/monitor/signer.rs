@@ -9,13 +9,13 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::FRESH;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
+use quorate_member::primitive::chain::{ChainState, OtherState};
+use quorate_member::probe::detect::MemberView;
 use quorate_proto::shell;
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside};
-use crate::action::Action;
-use crate::action::chain::{ChainState, OtherState};
-use crate::probe::detect::MemberView;
 use crate::reading::is_needed;
 
 /// Returns whether the key of `member` has lately voted for a block that its node, last read at `height`,
@@ -111,8 +111,9 @@ impl Monitor {
 mod tests {
     use std::time::Duration;
 
+    use quorate_member::primitive::chain::{Validator, ValidatorName};
+
     use super::*;
-    use crate::action::chain::{Validator, ValidatorName};
 
     #[test]
     fn a_key_signs_beyond_its_node_only_with_a_recent_vote_far_past_the_last_reading() {

@@ -7,10 +7,10 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, StartKind};
+use quorate_member::probe::Reading;
 
 use super::{Monitor, MonitorState};
-use crate::host::hold::Standstill;
-use crate::probe::Reading;
+use crate::state::hold::Standstill;
 
 /// The time after a start in which its members are left to their agents, which start them.
 const JOIN: Span = Span::from_secs(300);

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::id::{KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
-
-use crate::probe::detect::Suspicion;
+use quorate_member::probe::detect::Suspicion;
 
 /// Reports are fetched only for a suspect, which may have started just then. The probes get this time
 /// to notice that.
@@ -67,8 +66,9 @@ impl Unstarted {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::probe::Reading;
+
     use super::*;
-    use crate::probe::Reading;
 
     fn at(seconds: u64) -> LogTime {
         LogTime::new(1_790_000_000_000 + seconds * 1_000).unwrap()

@@ -6,12 +6,12 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Fact, FactKind};
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::patience;
+use quorate_member::probe::Reading;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{CallResult, Monitor, beside};
-use crate::host::patience;
-use crate::probe::Reading;
 
 /// The pause between two readings.
 const INTERVAL: Duration = Duration::from_secs(2);

@@ -8,10 +8,11 @@ use quorate_attest::history::History;
 use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
+use quorate_member::primitive::Action;
 use quorate_platform::blocking;
 
 use super::offences::{Named, Offences};
-use crate::action::{Action, Adapter};
+use crate::action::Adapter;
 use crate::adapters::EvidenceCheck;
 use crate::log::quorum::Quorum;
 use crate::remediations::ban::evidence::Offence;

@@ -12,17 +12,18 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::{CRASHED_PARAM, Param, Proposal, Target};
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::remediation::{Class, Kind};
+use quorate_member::primitive::{Action, HUNG_PARAM};
+use quorate_member::probe::Reading;
+use quorate_member::probe::detect::{
+    Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings,
+};
 use quorate_proto::evidence::DEFAULT_BAN_TTL;
 use thiserror::Error;
 
 use crate::action::plan::{self, PlanDiffers};
-use crate::action::{Action, HUNG_PARAM, fencing, plan_of};
+use crate::action::{fencing, plan_of};
 use crate::journal::Accused;
 use crate::playbook::{Answer, Due, Lookup, Playbook, Registry};
-use crate::probe::Reading;
-use crate::probe::detect::{
-    Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings,
-};
 use crate::voter::executors::can_perform;
 
 /// The least time that a ban among parties must leave its executors to start.

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
+use quorate_member::host::{GateConfig, ProcessConfig};
+use quorate_member::primitive::{Action, PrepareRefused};
+use quorate_member::probe::Probe;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Action, Adapter, Order, Permits, PrepareRefused, Prepared};
+use quorate_node::action::{Adapter, Order, Permits, Prepared};
 use quorate_node::adapters;
 use quorate_node::adapters::Site;
 use quorate_node::config::ProbeConfig;
-use quorate_node::host::{GateConfig, ProcessConfig};
-use quorate_node::probe::Probe;
 use tokio_util::sync::CancellationToken;
 
 use super::{action, proposal, token};
@@ -66,13 +67,12 @@ pub(crate) fn beside(
         process,
         verify,
         gate,
-        permits,
         data_dir: Path::new("/data"),
         execute: Duration::from_secs(60),
         charter: None,
         validator_keys: None,
     };
-    let built = adapters::build(&site, &tables(toml)).expect("the table is good");
+    let built = adapters::build(&site, &tables(toml), permits).expect("the table is good");
     built.of(kind).expect("it carries the kind out")
 }
 

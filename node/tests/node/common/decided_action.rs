@@ -10,9 +10,9 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_harness::wait::until_true;
+use quorate_member::host::clock::Clock;
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::Phase;
 use quorate_node::playbook::{Due, Playbook};
 

@@ -6,15 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::chain::{
+use quorate_member::primitive::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
+use quorate_member::primitive::{Action, Observation, PrepareRefused};
 use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
-use quorate_node::action::{
-    Action, Adapter, Description, Execution, MeasuredEffect, Observation, Order, PrepareRefused,
-    Prepared,
-};
+use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
 use tokio::sync::watch;
 
 use super::stage::Target;

@@ -9,9 +9,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::{Hash, leaf_hash};
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_node::action::Prepared;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::witness::{Measure, Witness};
-use quorate_node::action::{Action, Prepared};
 use quorate_node::journal::{Entry, Owner, Phase};
 use zeroize::Zeroizing;
 

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
-use quorate_node::action::witness::{Measure, Witness};
-use quorate_node::action::{ConditionResult, Precondition, Prepared};
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_member::primitive::{ConditionResult, Precondition};
+use quorate_node::action::Prepared;
 use quorate_node::adapters::{ExecAdapter, ExecConfig};
 
 pub(crate) fn script(directory: &Path, name: &str, body: &str) -> PathBuf {

@@ -12,17 +12,19 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::Word;
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused,
+};
 use quorate_node::action::plan::Plan;
 use quorate_node::action::role::{Bans, Roles};
-use quorate_node::action::witness::{Measure, Witness};
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Permits, Precondition, PrepareRefused, Prepared,
+    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::record::Records;
 use quorate_node::execute::{Deadlines, Executor, process_nonce};
-use quorate_node::host::clock::Clock;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::log::quorum::Quorum;
 use quorate_node::log::trust::View;

@@ -11,11 +11,11 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
+use quorate_member::probe::detect::PeerFact;
 use quorate_node::log::quorum::Sightings;
 use quorate_node::log::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
-use quorate_node::probe::detect::PeerFact;
 use quorate_proto::record::Record;
 use tokio::sync::Mutex;
 

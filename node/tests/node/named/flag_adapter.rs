@@ -8,11 +8,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Measure, MeasuredEffect, Observation,
-    Order, Plan, Precondition, PrepareRefused, Prepared, Witness,
+use quorate_member::primitive::{
+    Action, ConditionResult, Measure, Observation, Precondition, PrepareRefused, Witness,
 };
-use quorate_node::probe::{Probe, Reading};
+use quorate_member::probe::{Probe, Reading};
+use quorate_node::action::{
+    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
+};
 use serde::Deserialize;
 
 /// The service: the table `[adapter.flag]`.

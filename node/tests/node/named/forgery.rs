@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Adapter, ConditionResult};
+use quorate_harness::nostr::{self, SharedRelay, event, key, sign, unhex};
+use quorate_member::primitive::ConditionResult;
+use quorate_node::action::Adapter;
 use serde_json::{Value, json};
 
 use crate::common::action;
 use crate::common::adapter::{SOON, configured};
-use quorate_harness::nostr::{self, SharedRelay, event, key, sign, unhex};
 
 const LIAR: u8 = 3;
 const HONEST: u8 = 4;

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Adapter as _, ConditionResult};
+use quorate_member::primitive::ConditionResult;
+use quorate_node::action::Adapter as _;
 use quorate_node::adapters::Adapters;
 
 use super::flag_adapter::{FlagAdapter, FlagConfig};

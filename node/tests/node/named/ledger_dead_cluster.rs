@@ -7,11 +7,12 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Adapter, Armed, Carried, Order, Permits, Prepared};
+use quorate_member::host::{GateConfig, process_marker};
+use quorate_member::primitive::Action;
+use quorate_node::action::{Adapter, Armed, Carried, Order, Permits, Prepared};
 use quorate_node::adapters;
 use quorate_node::adapters::Site;
 use quorate_node::config::ProbeConfig;
-use quorate_node::host::{GateConfig, process_marker};
 use tokio::sync::Mutex;
 
 use super::ledger::{Key, Version, World};
@@ -201,13 +202,12 @@ pub(crate) fn all_built(
         process: Some(&machine.process),
         verify: Duration::from_secs(120),
         gate: &gate,
-        permits,
         data_dir: Path::new("/data"),
         execute: Duration::from_secs(60),
         charter: None,
         validator_keys: None,
     };
-    adapters::build(&site, &tables(table)).map_err(|refused| refused.to_string())
+    adapters::build(&site, &tables(table), permits).map_err(|refused| refused.to_string())
 }
 
 pub(crate) fn unmet(prepared: &Prepared) -> &str {

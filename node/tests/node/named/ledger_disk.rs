@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_node::host::{ProcessConfig, Running, Supervisor};
+use quorate_member::host::{ProcessConfig, Running, Supervisor};
 use tokio::net::TcpListener;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;

@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::{Kind, Touch};
-use quorate_node::action::witness::Measure;
-use quorate_node::action::{Action, Adapter, ConditionResult, Cutoff, DiskRead, Permits, Symptom};
+use quorate_member::host::GateConfig;
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::witness::Measure;
+use quorate_member::primitive::{Action, ConditionResult, Cutoff, DiskRead, Symptom};
+use quorate_node::action::{Adapter, Permits};
 use quorate_node::adapters::{Adapters, ReadmitAdapter};
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, HeldBack};
-use quorate_node::host::GateConfig;
-use quorate_node::host::clock::Clock;
 
 use super::ledger::Version;
 use super::ledger_dead_cluster::{

@@ -14,12 +14,13 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_harness::ports;
 use quorate_harness::process::{read_pid, stat_field, write_executable};
-use quorate_node::action::chain::{Other, OtherState, Others};
-use quorate_node::action::witness::Measure;
-use quorate_node::action::{Adapter, ConditionResult, Execution, Observation, PrepareRefused};
+use quorate_member::host::{ProcessConfig, Supervisor};
+use quorate_member::primitive::chain::{Other, OtherState, Others};
+use quorate_member::primitive::witness::Measure;
+use quorate_member::primitive::{ConditionResult, Observation, PrepareRefused};
+use quorate_member::probe::{Probe, Reading};
+use quorate_node::action::{Adapter, Execution};
 use quorate_node::adapters::{RestartAdapter, RestartJudge};
-use quorate_node::host::{ProcessConfig, Supervisor};
-use quorate_node::probe::{Probe, Reading};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
@@ -216,7 +217,7 @@ async fn told(committed: &str) -> Site {
     site(&answer).await
 }
 
-fn force() -> quorate_node::action::Action {
+fn force() -> quorate_member::primitive::Action {
     action_with(Kind::ForceViewChange, "member:n1", &["height 100"])
 }
 

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
+use quorate_member::primitive::PrepareRefused;
+use quorate_node::action::Adapter;
 use quorate_node::action::plan::plan_of;
-use quorate_node::action::{Adapter, PrepareRefused};
 use serde_json::{Value, json};
 
 use crate::common::adapter::{SOON, action_with, configured, order, try_prepare};

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Adapter, ConditionResult, PrepareRefused};
+use quorate_member::primitive::{ConditionResult, PrepareRefused};
+use quorate_node::action::Adapter;
 use quorate_node::gate::Start;
 use quorate_node::gate::stopper::{Brake, Halted};
 use tokio::net::{TcpListener, UnixListener};

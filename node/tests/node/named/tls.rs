@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
+use quorate_member::probe::{Presence, Probe, Reading};
+use quorate_member::transport::{Access, Failure, Server};
 use quorate_node::config::Config;
-use quorate_node::probe::{Presence, Probe, Reading};
-use quorate_node::transport::{Access, Failure, Server};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;

@@ -1,10 +1,10 @@
 //! With parties, an agent neither proposes nor approves what a host may refuse.
 
 use quorate_attest::remediation::Kind;
+use quorate_member::probe::Reading::{Down, Up};
+use quorate_member::probe::detect::PeerFact;
 use quorate_node::config::Automation;
 use quorate_node::log::quorum::{OpenProposal, Stage};
-use quorate_node::probe::Reading::{Down, Up};
-use quorate_node::probe::detect::PeerFact;
 
 use super::{member, watchman};
 use crate::common::name;

@@ -7,10 +7,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Order, Permits, plan_of};
+use quorate_member::host::clock::Clock;
+use quorate_member::primitive::Action;
+use quorate_node::action::{Order, Permits, plan_of};
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, Means};
-use quorate_node::host::clock::Clock;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::remediation::Kind;
-use quorate_node::host::Place;
+use quorate_member::host::Place;
 use quorate_ops::amendment;
 use quorate_proto::planner::{Operation, Service};
 

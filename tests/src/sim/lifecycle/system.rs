@@ -10,13 +10,15 @@ use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
-use quorate_node::action::plan::Plan;
-use quorate_node::action::witness::{Measure, Witness};
-use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, Execution, MeasuredEffect, Observation, Order,
-    Permits, Precondition, PrepareRefused, Prepared,
+use quorate_member::host::Place;
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_member::primitive::{
+    Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
-use quorate_node::host::Place;
+use quorate_node::action::plan::Plan;
+use quorate_node::action::{
+    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
+};
 use tokio::sync::{mpsc, oneshot};
 
 use super::Step;

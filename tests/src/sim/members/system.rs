@@ -10,12 +10,16 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
+use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::witness::{Measure, Witness};
+use quorate_member::primitive::{
+    Action, ConditionResult, DiskError, DiskRead, MemberReader, Observation, Precondition,
+    PrepareRefused,
+};
 use quorate_node::action::plan::Plan;
-use quorate_node::action::role::{Roles, Starts};
-use quorate_node::action::witness::{Measure, Witness};
+use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Action, Adapter, ConditionResult, Description, DiskError, Execution, MeasuredEffect,
-    MemberReader, Observation, Order, Permits, Precondition, PrepareRefused, Prepared,
+    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use tokio::time::sleep;
 
@@ -127,7 +131,10 @@ impl MemberReader for FakeSystem {
         Ok(reading(&own))
     }
 
-    async fn read_disk(&self, _: Duration) -> Result<Reading, DiskError> {
+    async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
+        if !of.is_own() {
+            return Err(DiskError::Unsupported(None));
+        }
         let own = self.own();
         if own.process.is_some() { Err(DiskError::InUse(None)) } else { Ok(reading(&own)) }
     }
@@ -135,8 +142,8 @@ impl MemberReader for FakeSystem {
 
 #[async_trait]
 impl Starts for FakeSystem {
-    fn needs(&self, _: StartKind) -> bool {
-        true
+    fn profile(&self) -> StartProfile<'_> {
+        StartProfile { needs: StartKind::ALL.to_vec(), ..StartProfile::default() }
     }
 
     async fn follow(&self, _: StartKind, _: &MemberId) -> Result<(), String> {

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_node::action::{Action, Permits, plan_of};
+use quorate_member::primitive::Action;
+use quorate_node::action::{Permits, plan_of};
 use quorate_node::config::Config;
 use quorate_tests::binary;
 use quorate_tests::manual::transcript;

@@ -17,7 +17,7 @@ mod survivors;
 
 use std::time::Duration;
 
-use quorate_node::action::witness::Measure;
+use quorate_member::primitive::witness::Measure;
 use quorate_tests::etcd_stage::{Stage, Times, WITHIN};
 use quorate_tests::seed::Seed;
 use quorate_tests::{etcd, journals};

@@ -14,18 +14,17 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, FencingToken, LeafIndex};
+use quorate_member::host::clock::Clock;
+use quorate_member::host::{ProcessConfig, Supervisor};
 use quorate_node::action::{Armed, Carried, Permits};
 use quorate_node::gate::{Gatekeeper, GatekeeperContext, Who};
-use quorate_node::host::clock::Clock;
-use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::journal::{Entry, Journal, JournalHandle, Owner, Phase};
 use quorate_node::log::trust::View;
 use quorate_tests::binary;
 use quorate_tests::process::write_executable;
+use quorate_world::{CLUSTER, NETWORK, World};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-
-use quorate_world::{CLUSTER, NETWORK, World};
 
 struct RunOutput {
     code: Option<i32>,

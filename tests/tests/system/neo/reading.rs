@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_harness::neo::{Guarded, Options};
-use quorate_node::action::{DiskRead, Permits};
+use quorate_member::primitive::DiskRead;
+use quorate_node::action::Permits;
 use quorate_node::config::Config;
 use quorate_tests::{binary, wait};
 

@@ -1,6 +1,6 @@
 //! The system files that the releases shipped and wrote.
 
-use quorate_node::systems::system_file::SystemFile;
+use quorate_systems::system_file::SystemFile;
 use quorate_tests::working_copy::fixture;
 
 fn text(name: &str) -> String {

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use quorate_attest::agent_statement::Answer;
-use quorate_node::action::{Execution, Measure, Witness};
+use quorate_member::primitive::{Measure, Witness};
+use quorate_node::action::Execution;
 use quorate_node::execute::report::Outcome;
 use quorate_tests::working_copy::{fixture, ledger_hash};
 use quorate_tests::{binary, manual};

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::systems::system_file::{EventHosts, TestEvent};
 use quorate_ops::clock::now_ms;
+use quorate_systems::system_file::{EventHosts, TestEvent};
 
 use super::super::testbed::{each, until};
 use super::super::violation::{Checked, Requirement, Violation};

@@ -4,9 +4,9 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_attest::reading::health::cause;
-use quorate_node::systems::system_file::EventHosts::{self, All, Follower, Writer};
-use quorate_node::systems::system_file::TestEvent;
 use quorate_ops::clock::{ms_of, now_ms, span};
+use quorate_systems::system_file::EventHosts::{self, All, Follower, Writer};
+use quorate_systems::system_file::TestEvent;
 
 use super::super::page::Page;
 use super::super::testbed::until;

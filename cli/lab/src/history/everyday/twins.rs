@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::system_file::{EventHosts, TestEvent};
 use quorate_ops::clock::{ms_of, now_ms, span};
+use quorate_systems::system_file::{EventHosts, TestEvent};
 
 use super::super::testbed::until;
 use super::super::violation::{Checked, Requirement, Violation};

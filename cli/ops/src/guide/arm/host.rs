@@ -13,7 +13,7 @@ use quorate_node::config::managed::{GatedMember, is_wiped};
 use quorate_node::gate::{
     AskFailed, Gate, Marks, ask_limits, ask_participation, ask_to_read_stopped,
 };
-use quorate_node::host::arming;
+use quorate_node::state::arming;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::refused;

@@ -10,7 +10,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
-use quorate_node::host::arming;
+use quorate_node::state::arming;
 use quorate_platform::{file, pace};
 use quorate_proto::planner::ClusterState;
 use tokio::time::{Instant, sleep};

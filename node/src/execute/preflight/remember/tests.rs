@@ -14,10 +14,10 @@ use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
+use quorate_member::host::clock::Clock;
 use quorate_world::{CLUSTER, World, note_signer};
 
 use super::*;
-use crate::host::clock::Clock;
 use crate::log::quorum::{
     Asked, ClaimRefused, Claimed, Offered, OpenProposal, Quorum, Sightings, Taken,
 };

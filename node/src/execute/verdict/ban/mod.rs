@@ -13,16 +13,17 @@ use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::patience::timeout;
+use quorate_member::primitive::Witness;
+use quorate_member::primitive::chain::{Chain, ChainState, Peer};
+use quorate_member::text::list;
+use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
 use self::watch::{Conclusion, Votes, Watch, witness};
 use super::baseline::value;
-use crate::action::chain::{Chain, ChainState, Peer};
-use crate::action::{MeasuredEffect, Witness};
+use crate::action::MeasuredEffect;
 use crate::execute::{Executor, VerifiedDecision};
-use crate::host::patience::timeout;
-use crate::member::text::list;
-use crate::member::wait::Wait;
 
 /// Present in a verdict whose adapter has found the ban in place.
 const ENFORCED: &str = "ban.enforced";

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
+use quorate_member::primitive::chain::{ChainState, EVERY_VOTE_SHOWS};
+use quorate_member::primitive::{Measure, Witness};
 
-use crate::action::chain::{ChainState, EVERY_VOTE_SHOWS};
-use crate::action::{Measure, Witness};
 use crate::execute::verdict::baseline::value;
 use crate::reading::OtherNodes;
 
@@ -236,8 +236,9 @@ impl Watch {
 
 #[cfg(test)]
 mod tests {
+    use quorate_member::primitive::chain::{Peer, Validator, ValidatorName};
+
     use super::*;
-    use crate::action::chain::{Peer, Validator, ValidatorName};
 
     fn seconds(count: u64) -> Duration {
         Duration::from_secs(count)

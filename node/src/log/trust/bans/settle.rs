@@ -11,9 +11,9 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::{Entry, Subject, Topic};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::Action;
 
 use super::{BanDecision, Bans, CombinedOutcome};
-use crate::action::Action;
 
 impl Bans {
     /// Returns the registers of `cluster`.

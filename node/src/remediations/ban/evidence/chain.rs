@@ -7,14 +7,14 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::proposal::Target;
+use quorate_member::host::patience;
+use quorate_member::primitive::evidence::{Protocol, Tip};
+use quorate_member::probe::json_rpc;
+use quorate_member::transport::{Access, AccessInvalid, HttpAddress, redact};
 use quorate_platform::file;
 use serde::Deserialize;
 
 use super::{EvidenceTable, Offence, invalid};
-use crate::action::evidence::{Protocol, Tip};
-use crate::host::patience;
-use crate::probe::json_rpc;
-use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// The default of `max_age_blocks`.
 const MAX_AGE_BLOCKS: u64 = 10_000;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::id::{Digest, Word};
 use quorate_attest::remediation::Kind;
+use quorate_member::host::program::Program;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::Offence;
-use crate::host::program::Program;
 
 #[derive(Deserialize)]
 struct Answer {

@@ -9,10 +9,10 @@ pub(crate) mod hook;
 use std::path::PathBuf;
 
 use quorate_attest::id::MemberId;
+use quorate_member::transport::AccessInvalid;
 use serde::Deserialize;
 
 use self::chain::ValidatorLine;
-use crate::transport::AccessInvalid;
 
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]

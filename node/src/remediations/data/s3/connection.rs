@@ -10,10 +10,10 @@ use std::time::Duration;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Setting, AwsCredentialProvider};
 use object_store::client::{HttpClient, HttpConnector};
 use object_store::{ClientOptions, RetryConfig};
+use quorate_member::transport::{Access, Server, secret};
 use serde::Deserialize;
 
 use super::{BackupError, is_name};
-use crate::transport::{Access, Server, secret};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest silence of the service. It counts from the start of a request, also during an upload.

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use quorate_attest::id::ProposalId;
+use quorate_member::host::program::{CallFailed, Program};
+use quorate_member::probe::{RpcFailure, json_rpc};
+use quorate_member::transport::{Failure, HttpAddress};
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
-
-use crate::host::program::{CallFailed, Program};
-use crate::probe::{RpcFailure, json_rpc};
-use crate::transport::{Failure, HttpAddress};
 
 /// The prefix of each JSON-RPC method.
 const METHOD_PREFIX: &str = "quorate.";

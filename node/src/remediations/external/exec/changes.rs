@@ -1,8 +1,9 @@
 //! The signals that a program promises to change, journalled with the witness before the effect.
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::primitive::{ConditionResult, Measure, Precondition, Witness};
 
-use crate::action::{ConditionResult, Measure, Precondition, Prepared, Witness};
+use crate::action::Prepared;
 
 /// The precondition under which the promise is kept; voters see it.
 const CHANGES: &str = "changes";

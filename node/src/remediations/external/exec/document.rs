@@ -6,10 +6,9 @@ use std::iter;
 use quorate_attest::id::Word;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{Action, ConditionResult, Finding, Measure, Precondition, Witness};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::action::{Action, ConditionResult, Finding, Measure, Precondition, Witness};
 
 #[derive(Default, Serialize)]
 pub(super) struct Request<'a> {

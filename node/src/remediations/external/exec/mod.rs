@@ -18,6 +18,12 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
+use quorate_member::host::program::{CallFailed, Program};
+use quorate_member::primitive::cluster::{ClusterView, Detector};
+use quorate_member::primitive::{
+    Action, Finding, MemberReader, Observation, Precondition, Preflight, PrepareRefused, Witness,
+};
+use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -30,14 +36,9 @@ use self::document::{
     ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PreconditionJson, PrepareJson,
     ProbeJson, Request, VerifyJson, request, untargeted, witness_json, witness_of,
 };
-use crate::action::role::{ClusterView, Detector, Roles};
-use crate::action::{
-    Action, Adapter, Description, Execution, Finding, MeasuredEffect, MemberReader, Observation,
-    Order, Plan, Precondition, Preflight, PrepareRefused, Prepared, Witness,
-};
-use crate::host::program::{CallFailed, Program};
-use crate::member::site::Site;
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::action::role::Roles;
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::remediations::site::AgentSite;
 
 /// The time limit of a configured program's `prepare`, just under the agent's limit for a whole preflight.
 const PREPARE_MAX: Duration = Duration::from_secs(115);
@@ -78,7 +79,10 @@ struct ExecTable {
     start_alone: Option<start_alone::StartAloneTable>,
 }
 
-pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(
+    site: &AgentSite<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let ExecTable { command, kinds, finds, directory, position, readings, start_alone } =
         table.clone().read()?;
     if command.is_empty() {

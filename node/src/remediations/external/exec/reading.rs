@@ -6,12 +6,12 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{FORKS_MAX, Fork, Reading};
 use quorate_attest::remediation::Kind;
+use quorate_member::primitive::{DiskError, DiskRead, MemberReader};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::ExecAdapter;
 use super::document::untargeted;
-use crate::action::{DiskError, DiskRead, MemberReader};
 
 /// The time in which a running member's program answers `read`.
 const READ: Duration = Duration::from_secs(5);

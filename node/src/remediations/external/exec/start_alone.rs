@@ -13,28 +13,30 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
+use quorate_member::copies::Copies;
+use quorate_member::lineage::Lineage;
+use quorate_member::peers::Peers;
+use quorate_member::primitive::alone::{
+    AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
+};
+use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::system::{Survival, System};
+use quorate_member::primitive::{Precondition, Preflight, PrepareRefused, Witness};
+use quorate_member::probe::Probe;
+use quorate_member::service::readiness::PROBE;
+use quorate_member::service::{MANAGERS, Service};
+use quorate_member::table::{AdapterConfigError, Table};
+use quorate_systems::directory::can_stop;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::ExecAdapter;
 use super::changes::Subject;
-use crate::action::alone::{
-    AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
-};
-use crate::action::role::Starts;
-use crate::action::starts::StartProfile;
-use crate::action::system::System;
-use crate::action::{Adapter, MeasuredEffect, Precondition, Preflight, PrepareRefused, Witness};
-use crate::member::copies::Copies;
-use crate::member::service::readiness::{PROBE, can_stop};
-use crate::member::service::{MANAGERS, Service};
-use crate::member::site::Site;
-use crate::observe::lineage::Lineage;
-use crate::observe::peers::Peers;
-use crate::probe::Probe;
+use crate::action::{Adapter, MeasuredEffect};
 use crate::remediations::declare::{Declaration, Restores};
-use crate::remediations::table::{AdapterConfigError, Table};
+use crate::remediations::site::AgentSite;
+use crate::remediations::system::combine;
 
 /// The table `[adapter.exec.start_alone]`.
 #[derive(Debug, Deserialize)]
@@ -68,7 +70,7 @@ struct ByFlag {
 
 /// Wraps `program`, or names the setting that a start alone lacks.
 pub(super) fn build(
-    site: &Site<'_>,
+    site: &AgentSite<'_>,
     table: &Table,
     config: &StartAloneTable,
     program: ExecAdapter,
@@ -114,24 +116,26 @@ pub(super) fn build(
         service: service.clone(),
         prepare_took: watch::Sender::default(),
     });
-    let declaration = Declaration {
+    let alone = Survival {
         system: by_flag.clone(),
         settings,
         member: site.member.to_string(),
         service: Some(service),
         copies: Copies::new(data_dir, forensic_dir),
         disk: None,
-        permits: site.permit_offers(),
-        lineage: Lineage::new(table.guarded().agent),
+        lineage: Lineage::new(table.agent()),
+    };
+    let (agent, permits) = (site.guarded.agent.clone(), site.permit_offers());
+    let declaration = Declaration {
+        alone,
+        agent,
+        permits,
         restores: Restores::default(),
         program: Some(Arc::new(program)),
     };
-    Ok(System {
-        starts: (!by_flag.starts.is_empty()).then_some(by_flag),
-        procedures: vec![Arc::new(other_kinds), declaration.adapter()],
-        ..System::default()
-    }
-    .adapter())
+    let system =
+        System { starts: (!by_flag.starts.is_empty()).then_some(by_flag), ..System::default() };
+    Ok(combine(system, vec![Arc::new(other_kinds), Arc::new(declaration)]))
 }
 
 impl ByFlag {

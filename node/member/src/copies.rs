@@ -1,0 +1,359 @@
+//! A member's forensic copies: made before an irreversible action, restored after a harmful one.
+//!
+//! Copy time grows with the data, so a copy has its own deadline. A caller that stops waiting also
+//! cancels it, because a late restore could replace the data of a running member (*single-effect*).
+
+pub mod space;
+
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use glob::Pattern;
+use quorate_attest::id::{Digest, ProposalId};
+use tokio::sync::{Mutex, watch};
+
+use super::forensic;
+use super::forensic::{ForensicError, disk};
+use crate::host::OtherData;
+
+/// The folder in which the copies of each further directory lie below that directory's own path.
+const OTHER_DATA: &str = "other-data";
+
+/// A data directory, and where its copies are kept.
+#[derive(Debug, Clone, Default)]
+pub struct Copies {
+    /// The member's main data directory.
+    pub data_dir: PathBuf,
+    /// Outside of it.
+    pub forensic_dir: PathBuf,
+    /// Further directories of the same data.
+    others: Vec<OtherData>,
+    /// The paths that a copy leaves out.
+    omitted: Vec<Pattern>,
+    /// Held during work on either directory. A cancelled copy still removes its partial files.
+    busy: Arc<Mutex<()>>,
+}
+
+/// Whether a caller still waits for a copy.
+#[derive(Debug, Clone)]
+pub struct CallerInterest(Arc<watch::Sender<bool>>);
+
+impl Default for CallerInterest {
+    fn default() -> Self {
+        Self(Arc::new(watch::Sender::new(true)))
+    }
+}
+
+impl CallerInterest {
+    /// Runs the step unless the caller has stopped waiting. The caller cannot stop waiting during the step.
+    pub fn step<T>(
+        &self,
+        step: impl FnOnce() -> Result<T, ForensicError>,
+    ) -> Result<T, ForensicError> {
+        let mut done = Err(ForensicError::GivenUp);
+        self.0.send_if_modified(|is_awaited| {
+            if *is_awaited {
+                done = step();
+            }
+            false
+        });
+        done
+    }
+
+    fn give_up(&self) {
+        self.0.send_replace(false);
+    }
+}
+
+/// Gives up when it is dropped.
+struct WaitGuard(CallerInterest);
+
+impl Drop for WaitGuard {
+    fn drop(&mut self) {
+        self.0.give_up();
+    }
+}
+
+impl Copies {
+    /// Describes the copies of `data_dir` that are kept in `forensic_dir`.
+    pub fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
+        Self { data_dir, forensic_dir, ..Self::default() }
+    }
+
+    /// Creates the data directory if it is missing.
+    pub fn create_directory(&self) -> Result<(), String> {
+        let data = &self.data_dir;
+        let made = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
+        made.map_err(|why| {
+            format!("cannot create {}: {why}; create it for the agent's user", data.display())
+        })
+    }
+
+    /// Adds further directories of the same data, by their absolute paths. Each step treats the main
+    /// directory last, so its state shows whether the whole step is done.
+    pub fn with_others(self, directories: Vec<impl Into<OtherData>>) -> Self {
+        Self { others: directories.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    fn existing_others(&self) -> impl Iterator<Item = &OtherData> {
+        self.others.iter().filter(|other| !matches!(other.path.try_exists(), Ok(false)))
+    }
+
+    /// Returns the folder with the copies of `other`, and the entries that they leave alone.
+    fn place_of(&self, other: &OtherData) -> Result<(PathBuf, Vec<Pattern>), ForensicError> {
+        let relative = other.path.strip_prefix("/").unwrap_or(&other.path);
+        let unrelated = other.unrelated().map_err(disk(&other.path))?;
+        Ok((self.forensic_dir.join(OTHER_DATA).join(relative), unrelated))
+    }
+
+    /// Returns the file that lists the further directories of the copy `name`. The action may change
+    /// the configuration that named them.
+    fn list_of(&self, name: &str) -> PathBuf {
+        self.forensic_dir.join(OTHER_DATA).join(format!("{name}.list"))
+    }
+
+    fn keep_others(&self, name: &str, awaited: &CallerInterest) -> Result<(), ForensicError> {
+        let others = Vec::from_iter(self.existing_others().cloned());
+        for other in &others {
+            let (folder, unrelated) = self.place_of(other)?;
+            // The member may have run since an attempt that did not copy all its directories.
+            let path = folder.join(name);
+            if path.exists() {
+                std::fs::remove_dir_all(&path).map_err(disk(&path))?;
+            }
+            forensic::keep((&other.path, &unrelated), &folder, name, awaited)?;
+        }
+        let list = self.list_of(name);
+        OtherData::save(&list, &others).map_err(disk(&list))
+    }
+
+    /// Returns the further directories that differ from their copy `name`.
+    fn changed_others(&self, name: &str) -> Result<Vec<OtherData>, ForensicError> {
+        let (list, mut changed) = (self.list_of(name), Vec::new());
+        for other in OtherData::load(&list).map_err(disk(&list))? {
+            let (folder, unrelated) = self.place_of(&other)?;
+            if !forensic::is_back((&other.path, &unrelated), &folder, name)? {
+                changed.push(other);
+            }
+        }
+        Ok(changed)
+    }
+
+    /// Leaves out the entries that match one of `patterns`, which are relative to the data directory.
+    pub fn without(self, patterns: &[String]) -> Self {
+        let directory = Pattern::escape(self.data_dir.to_string_lossy().trim_end_matches('/'));
+        let whole = |pattern| Pattern::new(&format!("{directory}/{pattern}")).ok();
+        Self { omitted: patterns.iter().filter_map(whole).collect(), ..self }
+    }
+
+    /// Returns whether this proposal's copy exists.
+    pub fn has(&self, proposal: &ProposalId) -> bool {
+        self.forensic_dir.join(name_of(proposal)).is_dir()
+    }
+
+    /// Returns the bytes that a copy needs and the bytes that are free for it. Fails if the data cannot
+    /// be read or the copy cannot be written.
+    pub fn space(&self) -> Result<(u64, u64), ForensicError> {
+        let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
+        std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
+        let (mut needed, free) =
+            forensic::space(&self.data_dir, &self.omitted, &self.forensic_dir)?;
+        for other in self.existing_others() {
+            let (_, unrelated) = self.place_of(other)?;
+            let (more, _) = forensic::space(&other.path, &unrelated, &self.forensic_dir)?;
+            needed = needed.saturating_add(more - forensic::SPARE_BYTES);
+        }
+        Ok((needed, free))
+    }
+
+    /// Returns the bytes that a copy needs, if they can be counted.
+    pub async fn bytes(&self) -> Option<u64> {
+        let here = self.clone();
+        Some(quorate_platform::blocking::run(move || here.space()).await.ok()?.ok()?.0)
+    }
+
+    /// Returns the data directory inside the most recent copy.
+    pub fn newest(&self) -> Option<PathBuf> {
+        let copies = std::fs::read_dir(&self.forensic_dir).ok()?.flatten().map(|it| it.path());
+        let made = |copy: PathBuf| {
+            Some((copy.join("manifest").metadata().ok()?.modified().ok()?, copy.join("data")))
+        };
+        copies.filter_map(made).max().map(|(_, data)| data)
+    }
+
+    /// Keeps the copy of this proposal. The member must not run.
+    pub async fn keep(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Digest, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            if !here.forensic_dir.join(&name).is_dir() {
+                here.keep_others(&name, awaited)?;
+            }
+            forensic::keep((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
+        })
+        .await
+    }
+
+    /// Empties the data directory, and returns the folder that has its data now. The member must not run.
+    pub async fn set_aside(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Option<PathBuf>, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            for other in here.existing_others() {
+                let (folder, unrelated) = here.place_of(other)?;
+                forensic::set_aside(
+                    (&other.path, &unrelated),
+                    &unrelated,
+                    &folder,
+                    &name,
+                    awaited,
+                )?;
+            }
+            forensic::set_aside(
+                (&here.data_dir, &here.omitted),
+                &[],
+                &here.forensic_dir,
+                &name,
+                awaited,
+            )
+        })
+        .await
+    }
+
+    /// Puts the copy of this proposal back. The member must not run.
+    pub async fn put_back(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Digest, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            for other in here.changed_others(&name)? {
+                let (folder, unrelated) = here.place_of(&other)?;
+                forensic::put_back((&other.path, &unrelated), &folder, &name, awaited)?;
+            }
+            forensic::put_back((&here.data_dir, &[]), &here.forensic_dir, &name, awaited)
+        })
+        .await
+    }
+
+    /// Returns whether the data directory is identical to this proposal's copy.
+    pub async fn is_back(&self, proposal: &ProposalId) -> Result<bool, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(Duration::MAX, move |_| {
+            Ok(forensic::is_back((&here.data_dir, &[]), &here.forensic_dir, &name)?
+                && here.changed_others(&name)?.is_empty())
+        })
+        .await
+    }
+
+    /// Does the work when that before it has ended.
+    async fn on_a_thread<T: Send + 'static>(
+        &self,
+        within: Duration,
+        work: impl FnOnce(&CallerInterest) -> Result<T, ForensicError> + Send + 'static,
+    ) -> Result<T, ForensicError> {
+        let awaited = CallerInterest::default();
+        let _waiting = WaitGuard(awaited.clone());
+        let busy = Arc::clone(&self.busy);
+        let working = async {
+            let alone = busy.lock_owned().await;
+            let work = move || {
+                let _alone = alone;
+                work(&awaited)
+            };
+            quorate_platform::blocking::on_a_thread(work).await
+        };
+        match tokio::time::timeout(within, working).await {
+            Ok(Ok(done)) => done,
+            Ok(Err(stopped)) => Err(ForensicError::Stopped(io::Error::other(stopped))),
+            Err(_) => Err(ForensicError::TooSlow { within }),
+        }
+    }
+}
+
+/// The copy of a proposal: equal for every re-issue, so that the first one made is the one kept.
+pub fn name_of(proposal: &ProposalId) -> String {
+    let id = proposal.to_string();
+    id.rsplit(':').next().unwrap_or(&id).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_that_takes_too_long_leaves_nothing_in_place() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let copies = Copies::new(at("data"), at("forensic"));
+        fs::create_dir(at("data")).unwrap();
+        fs::write(at("data/db"), b"before").unwrap();
+        let proposal = ProposalId::of_text("a declaration");
+        let (let_go, is_held) = std::sync::mpsc::channel::<()>();
+        let late = at("late");
+        let slow = copies.on_a_thread(Duration::ZERO, move |awaited| {
+            let _let_go = is_held.recv();
+            awaited.step(|| fs::write(&late, b"").map_err(|_| ForensicError::GivenUp))
+        });
+        assert!(matches!(slow.await, Err(ForensicError::TooSlow { .. })));
+        let next = copies.keep(&proposal, Duration::from_millis(1)).await;
+        assert!(matches!(next, Err(ForensicError::TooSlow { .. })), "it waits: {next:?}");
+        drop(let_go);
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        assert!(!at("late").exists());
+        fs::write(at("data/db"), b"after").unwrap();
+        assert!(!copies.is_back(&proposal).await.unwrap());
+        copies.put_back(&proposal, Duration::MAX).await.unwrap();
+        assert!(copies.is_back(&proposal).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn further_directories_are_copied_restored_and_set_aside_with_the_main_one() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let wal = OtherData { path: at("wal"), names: vec!["f*".to_owned()] };
+        let copies =
+            Copies::new(at("data"), at("forensic")).with_others(vec![wal, at("no").into()]);
+        for directory in ["data", "wal"] {
+            fs::create_dir(at(directory)).unwrap();
+            fs::write(at(directory).join("file"), b"before").unwrap();
+        }
+        fs::write(at("wal/unrelated"), b"before").unwrap();
+        assert_eq!(copies.space().unwrap().0, forensic::SPARE_BYTES + 12);
+        let proposal = ProposalId::of_text("a declaration");
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        fs::write(at("wal/file"), b"after").unwrap();
+        fs::write(at("wal/unrelated"), b"after").unwrap();
+        // A re-issue keeps the first copy.
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        assert!(!copies.is_back(&proposal).await.unwrap());
+        Copies::new(at("data"), at("forensic")).put_back(&proposal, Duration::MAX).await.unwrap();
+        assert_eq!(fs::read(at("wal/file")).unwrap(), b"before");
+        assert!(copies.is_back(&proposal).await.unwrap());
+        copies.set_aside(&proposal, Duration::MAX).await.unwrap();
+        assert!(!at("wal/file").exists() && !at("data/file").exists());
+        assert_eq!(fs::read(at("wal/unrelated")).unwrap(), b"after");
+    }
+
+    #[test]
+    fn a_copy_stops_when_its_caller_stops_waiting() {
+        let awaited = CallerInterest::default();
+        let waiting = WaitGuard(awaited.clone());
+        awaited.step(|| Ok(())).unwrap();
+        drop(waiting);
+        let refused = awaited.step(|| -> Result<(), _> { panic!("it is not asked for") });
+        assert!(matches!(refused, Err(ForensicError::GivenUp)));
+    }
+}

@@ -1,0 +1,63 @@
+//! The other members' start after a first or cold start.
+
+use async_trait::async_trait;
+use quorate_attest::id::MemberId;
+use quorate_attest::start::StartKind;
+use quorate_member::host::pending::Pending;
+use quorate_member::primitive::starts::{AfterStart, StartProfile, Starts};
+
+use super::adapter::{FileAdapter, PATIENCE};
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Starts for FileAdapter {
+    fn profile(&self) -> StartProfile<'_> {
+        let file = &self.here.file;
+        let first = file.first.is_some().then_some(StartKind::First);
+        StartProfile {
+            needs: first
+                .into_iter()
+                .chain(file.alone.cold_start.then_some(StartKind::Cold))
+                .collect(),
+            begins_history: file.alone.new_history,
+            after_start: file.after_start.is_some().then_some::<&dyn AfterStart>(self),
+            list: self.kept_list(),
+        }
+    }
+
+    async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
+        let donor = self.donor(Some(survivor)).await?;
+        self.lineage.adopt(donor.reading);
+        if self.now().await.is_ok_and(|now| now.participating == Some(true)) {
+            return Ok(());
+        }
+        let mut disk = self.disk.take(PATIENCE).await;
+        let is_stopped = !self.service.is_starting_or_running().await;
+        if start != StartKind::First {
+            if !is_stopped {
+                return Ok(());
+            }
+            self.run(self.here.file.alone.before_return.as_ref(), &self.values(), None).await?;
+            return self.service.start().await;
+        }
+        if is_stopped {
+            // No copy is taken here, so `before` must find no data to destroy.
+            let held = Box::pin(self.read_held(&mut disk, self.step)).await;
+            if held.as_ref().is_ok_and(|reading| reading.position == Some(0)) {
+                self.prepare_join(&donor.values, None).await?;
+            } else if !matches!(Pending::read(&self.here.state)?, Some(Pending::Join(_))) {
+                let why = held.map_or_else(String::from, |_| "it already holds data".to_owned());
+                return Err(format!("{why}; start it, or propose a rejoin"));
+            }
+        }
+        self.start_unless_running().await?;
+        Box::pin(self.enter(&donor.values, None)).await
+    }
+}
+
+#[async_trait]
+impl AfterStart for FileAdapter {
+    async fn after_start(&self) -> Result<(), String> {
+        self.run(self.here.file.after_start.as_ref(), &self.values(), None).await
+    }
+}
