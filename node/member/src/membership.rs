@@ -37,15 +37,25 @@ pub trait Joins: Send + Sync + fmt::Debug {
 /// The steps of one join. The defaults suit a system without such a step.
 #[async_trait]
 pub trait Membership: Send + Sync {
-    /// Keeps readers away from the stopped member's files. If the system can join with old data, returns
-    /// a reading of that data, and then one of the cluster's.
-    async fn hold_data(&mut self) -> Result<Option<(Reading, Reading)>, String> {
-        Ok(None)
+    /// Ends any reading of the member's files, and keeps readers away from them.
+    async fn hold_data(&mut self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Reads the stopped member's data and then the cluster's, if the system can join with old data.
+    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
+        None
     }
 
     /// Prepares the files of the stopped member, so that a start cannot found a cluster.
     async fn prepare(&mut self, _step: &Step) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Reads the [entries](Survey::listed) again from the members that the survey found, if a new survey
+    /// could find others.
+    async fn list_again(&mut self) -> Option<Result<Vec<Entry>, String>> {
+        None
     }
 
     /// Removes an entry from the member list, and waits until it is no longer listed.
@@ -177,9 +187,8 @@ pub struct Goal<'a> {
     pub before: &'a Witness,
     /// Names this join's test write.
     pub key: Digest,
-    /// Whether this join has marked the member's directory. If so, a member that serves takes over the
-    /// forks of the cluster's history.
-    pub is_marked: bool,
+    /// Whether a member that serves takes over the forks of the cluster's history.
+    pub adopts: bool,
     /// A scan may last until then.
     pub end: Instant,
 }

@@ -58,6 +58,7 @@ impl Worker {
                     let _woken = done.try_send(());
                 }
             }
+            Intent::Enforce if memory.asking.is_repeating() => {}
             Intent::Enforce => {
                 undo::run_due(executor, &mut memory.retries).await?;
                 reapply::check_next(executor, &mut memory.checks).await?;

@@ -24,7 +24,7 @@ use crate::adapters::Adapters;
 use crate::execute::preflight::start::is_formed;
 use crate::log::trust::View;
 use crate::reading::Readings;
-use crate::state::hold::{Hold, Stage};
+use crate::state::hold::Hold;
 
 /// The timeout of one probe.
 const PROBE: Duration = Duration::from_secs(2);
@@ -42,15 +42,26 @@ fn basis(view: &View, cluster: &ClusterId, hold: Option<&Hold>) -> Basis {
 struct Answered {
     basis: Basis,
     at: Instant,
+    /// The round that asked also stopped the member.
+    is_beside_stop: bool,
     answers: Answers,
     leaf: Option<LeafIndex>,
 }
 
 /// The one task that is finding answers, if there is one. Dropping this ends it.
 #[derive(Default)]
-pub(super) struct Asking(JoinSet<Answered>);
+pub(super) struct Asking {
+    task: JoinSet<Answered>,
+    /// A slow round has outdated the last answers, and the open questions repeat theirs.
+    is_repeating: bool,
+}
 
 impl Asking {
+    /// Returns whether slow work that can wait should, so that the next answers are not outdated too.
+    pub(super) const fn is_repeating(&self) -> bool {
+        self.is_repeating
+    }
+
     /// Asks the questions among `intents`, unless earlier ones are still open.
     pub(super) fn begin(
         &mut self,
@@ -66,9 +77,11 @@ impl Asking {
                 questions.push(question.clone());
             }
         }
-        if questions.is_empty() || !self.0.is_empty() {
+        if questions.is_empty() || !self.task.is_empty() {
+            self.is_repeating &= !self.task.is_empty();
             return;
         }
+        let is_beside_stop = intents.iter().any(|it| matches!(it, Intent::Stop { .. }));
         let inquiry = Inquiry {
             member: stopper.member.clone(),
             hold: now.hold.clone(),
@@ -76,12 +89,12 @@ impl Asking {
             adapters: executor.adapters.clone(),
         };
         let (view, basis) = (view.clone(), basis(view, &executor.cluster, now.hold.as_ref()));
-        self.0.spawn(Box::pin(async move {
+        self.task.spawn(Box::pin(async move {
             let (answers, leaf) = match view.history() {
                 Some(log) => inquiry.answer(log, questions).await,
                 None => Default::default(),
             };
-            Answered { basis, at: Instant::now(), answers, leaf }
+            Answered { basis, at: Instant::now(), is_beside_stop, answers, leaf }
         }));
     }
 
@@ -92,11 +105,14 @@ impl Asking {
         cluster: &ClusterId,
         hold: Option<&Hold>,
     ) -> (Answers, Option<LeafIndex>) {
-        // A stop may make every round slow, and must not keep its hold from ending.
-        let is_stopping = hold.is_some_and(|hold| hold.stage == Stage::Holding);
-        let answered = self.0.try_join_next().and_then(Result::ok).filter(|it| {
-            it.basis == basis(view, cluster, hold) && (is_stopping || it.at.elapsed() <= AGE_MAX)
-        });
+        let Some(joined) = self.task.try_join_next() else { return Default::default() };
+        let answered = joined.ok().filter(|it| it.basis == basis(view, cluster, hold));
+        // A stop may make every round slow, and must not keep a hold from beginning or ending.
+        let is_late =
+            answered.as_ref().is_some_and(|it| !it.is_beside_stop && it.at.elapsed() > AGE_MAX);
+        // Never twice in a row, so that the other work goes on too.
+        self.is_repeating = is_late && !self.is_repeating;
+        let answered = answered.filter(|_| !is_late);
         answered.map(|it| (it.answers, it.leaf)).unwrap_or_default()
     }
 }

@@ -274,7 +274,11 @@ impl Member {
     }
 
     pub(super) fn has_data(&self) -> bool {
-        self.data.position > Some(0) && !self.is_emptied()
+        // A member that its start has emptied has no position, so `data` is its mark from before.
+        let problem = self.note.as_ref().and_then(|note| note.reading.known_problem());
+        self.data.position > Some(0)
+            && !self.is_emptied()
+            && problem != Some(ReadingProblem::Emptied)
     }
 
     pub(super) fn has_readable_data(&self) -> bool {

@@ -10,7 +10,7 @@ use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::{ProcessConfig, Supervisor};
-use quorate_member::primitive::{Action, DiskRead};
+use quorate_member::primitive::{Action, DiskRead, Symptom};
 use quorate_member::probe::{Probe, Reading};
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::{Adapter, Order, Permits, Prepared};
@@ -489,7 +489,7 @@ async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
     assert_eq!((alone.role, alone.position), (Some(Role::Follower), Some(21)));
     let votes = Vec::from_iter(alone.peers.iter().map(|peer| (peer.name.as_str(), peer.votes)));
     assert_eq!(votes, [("n1", 1), ("n2", 1), ("n3", 1)]);
-    let trouble = reader.diagnose(MEASURE).await.expect("a cause");
+    let trouble = reader.diagnose(Symptom::Unwell, MEASURE).await.expect("a cause");
     assert_eq!(trouble.detail.matches("http://").count(), 2, "{trouble:?}");
 
     stage.kill_own().await;

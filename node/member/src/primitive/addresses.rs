@@ -28,7 +28,7 @@ pub enum AddressesConfig {
 pub struct Endpoint {
     /// A host name or an IP address.
     pub host: String,
-    /// The port, unless the entry covers all.
+    /// The P2P port, if the address names one. It does not narrow a ban.
     pub port: Option<u16>,
 }
 

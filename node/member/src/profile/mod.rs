@@ -1,6 +1,6 @@
 //! The profile of a guarded system: everything that the rest of Quorate may know about it.
 //!
-//! Each module of [`quorate_systems`] supplies one [`Profile`]. A profile is a value that is built at
+//! Each module of `quorate-systems` supplies one [`Profile`]. A profile is a value that is built at
 //! run time, with a [`Template`] for `init`, and a `StartCheck` for the gate.
 
 mod address;

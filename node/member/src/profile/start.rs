@@ -54,7 +54,7 @@ pub enum Founding {
 /// A setting that starts a member as a single-node cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct AloneSetting {
-    /// Its name in messages.
+    /// Its name as a flag without the dashes, by which the gate finds it among arguments.
     pub name: &'static str,
     /// Returns the place where it is turned on, if it is.
     pub find: fn(&Launch) -> Result<Option<String>, LaunchError>,

@@ -2,7 +2,8 @@
 //!
 //! * Nothing slow precedes a stop, except the mark in the member's data.
 //! * While a chore is under way, nothing else acts on the member. A stop ends any chore first. An order ends a
-//!   follow, but waits for a relisting, which could otherwise leave the member stopped.
+//!   follow of a cold start. It waits for a relisting, which could otherwise leave the member stopped, and for the
+//!   follow of a first start, whose last steps are not repeated once the member participates.
 
 mod holds;
 mod list;
@@ -10,6 +11,7 @@ mod orders;
 mod starts;
 
 use quorate_attest::id::Digest;
+use quorate_attest::start::StartKind;
 
 use super::snapshot::{Chore, Question, Snapshot};
 use crate::state::hold::{Stage, Standstill};
@@ -66,14 +68,18 @@ pub fn next(now: &Snapshot) -> Vec<Intent> {
     for intent in starts::next(now).into_iter().chain(list::next(now)) {
         if matches!(intent, Intent::Begin(_)) { &mut chores } else { &mut intents }.push(intent);
     }
-    let must_stop = now.present_hold().is_some()
-        || now.is_shut_out()
-        || intents.iter().any(|it| matches!(it, Intent::Hold(_)));
-    let order = orders::next(now);
+    let begins_hold = intents.iter().any(|it| matches!(it, Intent::Hold(_)));
+    let must_stop = now.present_hold().is_some() || now.is_shut_out() || begins_hold;
+    // The snapshot lacks the new hold, so the next round judges the order.
+    let order = if begins_hold { Vec::new() } else { orders::next(now) };
     let executes = order.iter().any(|it| matches!(it, Intent::Execute | Intent::Decline(_)));
     match &now.chore {
         Some(Chore::Relist) if executes && !must_stop => {
             intents.push(Intent::Wait("its member is getting a new list of members".to_owned()));
+            return intents;
+        }
+        Some(Chore::Follow(StartKind::First, _)) if executes && !must_stop => {
+            intents.push(Intent::Wait("its member is joining its new cluster".to_owned()));
             return intents;
         }
         Some(_) if must_stop || executes => intents.insert(0, Intent::Abandon),

@@ -55,7 +55,11 @@ impl BanProcedure {
         } else {
             let state = if wanted == Wanted::Free { "not banned" } else { "banned" };
             let mut said = format!("{state}: {}", list(entries));
-            let (effect, seen) = self.judge_passage(&(entries & &now.banned), deadline).await;
+            // The connections that remain tell nothing about an address that is free again.
+            let (effect, seen) = match (wanted, naming) {
+                (Wanted::Free, Naming::Addresses(_)) => (Effect::Effective, None),
+                _ => self.judge_passage(&(entries & &now.banned), deadline).await,
+            };
             if let Some(seen) = seen {
                 said = format!("{said}; {seen}");
                 if matches!(naming, Naming::Entry(_)) {

@@ -118,7 +118,10 @@ impl Run<'_> {
             return self.without_restart(config).await;
         }
         let least = if survivor.old.is_replaced() { RESTORE_GRACE } else { Duration::ZERO };
-        let grace = survivor.settings.grace.map_or(Duration::MAX, |it| it.max(least));
+        // The operator's procedure may need the files of an orderly shutdown.
+        let is_own_procedure = survivor.settings.procedure_for(&self.attempt.action).is_some();
+        let grace = survivor.settings.grace.filter(|_| !is_own_procedure);
+        let grace = grace.map_or(Duration::MAX, |it| it.max(least));
         if let Err(why) = service.stop_within(grace).await {
             survivor.old.discard(&self.attempt.witness);
             return Execution::unknown(why);

@@ -25,8 +25,10 @@ impl Rejoin {
             // The preconditions have found at most the remains of a failed start.
             return self.clear(survey).await.map(|()| "without data".to_owned());
         };
+        // A command that reads the disk locks the data, and the stop would take it for the member.
+        system.hold_data().await?;
         survey.service.clone()?.stop().await?;
-        let reusable = system.hold_data().await?;
+        let reusable = system.reusable_data().await;
         let (proposal, within) = (&order.proposal, order.deadline + order.copy);
         let old = if reusable.is_some_and(|(own, cluster)| self.may_keep(&own, &cluster)) {
             let copy = copies.keep(proposal, within).await;

@@ -42,11 +42,15 @@ impl Rejoin {
         };
         let undone = match self.joiner.promotion {
             Promotion::Unlisted => {
-                self.stop_unlisted(&mut *system, &survey, prepared).await.map(|()| why.clone())
+                Self::stop_unlisted(&mut *system, &survey, prepared).await.map(|()| why.clone())
             }
             Promotion::AfterCatchUp | Promotion::BeforeCatchUp => {
-                let now = self.survey(&prepared.action, EACH).await;
-                let undone = self.undo(now, &survey.old_ids).await;
+                let mut now = self.survey(&prepared.action, EACH).await.0;
+                // The new survey may have found no leader, or only that of another cluster.
+                if let Some(listed) = system.list_again().await {
+                    now.listed = listed;
+                }
+                let undone = self.undo((now, system), &survey.old_ids).await;
                 undone.map(|()| format!("{why}; the join was undone"))
             }
         };
@@ -81,7 +85,7 @@ impl Rejoin {
             let donor = survey.donor.as_deref().unwrap_or_default();
             return Ok(format!("started through {donor} {data}"));
         }
-        let judging = self.judge(system, survey, prepared, end);
+        let judging = self.judge(system, survey, prepared, Self::goal(prepared, end));
         match tokio::time::timeout_at(end + LAST_LOOK, judging).await {
             Ok(found) if found.effect == Effect::Effective => Ok(found.difference),
             Ok(found) => Err(found.difference),
@@ -110,12 +114,11 @@ impl Rejoin {
     /// Stops a member that cannot be removed, and keeps its data. A step that reports a failure may have
     /// added it all the same.
     async fn stop_unlisted(
-        &self,
         system: &mut dyn Membership,
         survey: &Survey,
         prepared: &Prepared,
     ) -> Result<(), String> {
-        if system.compare(self.goal(prepared, Instant::now())).await.may_vote {
+        if system.compare(Self::goal(prepared, Instant::now())).await.may_vote {
             return Err("it participates, and the quorum may count on it".to_owned());
         }
         survey.service.clone()?.kill().await
@@ -137,8 +140,8 @@ impl Rejoin {
     async fn keep_if_it_serves(&self, prepared: &Prepared) -> Result<(), String> {
         let (survey, mut system) = self.survey(&prepared.action, EACH).await;
         survey.service.as_ref()?;
-        let end = Instant::now() + SETTLE.min(self.joiner.patience);
-        if self.judge(&mut *system, &survey, prepared, end).await.effect == Effect::Effective {
+        let goal = Self::goal(prepared, Instant::now() + SETTLE.min(self.joiner.patience));
+        if self.judge(&mut *system, &survey, prepared, goal).await.effect == Effect::Effective {
             return Ok(());
         }
         self.undo(self.survey(&prepared.action, EACH).await, &old_ids(&prepared.witness)).await

@@ -22,35 +22,37 @@ const LAST: Duration = Duration::from_secs(10);
 
 impl Rejoin {
     pub(super) async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let time = deadline - LAST.min(deadline / 2);
-        let end = Instant::now() + time.min(self.joiner.patience);
+        let (begin, time) = (Instant::now(), deadline - LAST.min(deadline / 2));
         let (survey, mut system) = self.survey(&prepared.action, EACH).await;
+        let end = Instant::now() + time.saturating_sub(begin.elapsed()).min(self.joiner.patience);
         if prepared.why_not().is_some() {
             let (effect, difference) = (Effect::Ineffective, "the join did not start".to_owned());
             return MeasuredEffect { effect, after: survey.witness, difference };
         }
-        self.judge(&mut *system, &survey, prepared, end).await
+        // Only here: it may wait for the coordinators, and a late comparison undoes a join.
+        let goal = Goal { adopts: true, ..Self::goal(prepared, end) };
+        self.judge(&mut *system, &survey, prepared, goal).await
     }
 
-    pub(super) fn goal<'a>(&self, prepared: &'a Prepared, end: Instant) -> Goal<'a> {
-        let is_marked = has_opened_gate(&self.gate, prepared);
-        Goal { before: &prepared.witness, key: prepared.plan.digest, is_marked, end }
+    pub(super) fn goal(prepared: &Prepared, end: Instant) -> Goal<'_> {
+        Goal { before: &prepared.witness, key: prepared.plan.digest, adopts: false, end }
     }
 
-    /// Measures the member until its effect is certain, or until `end`.
+    /// Measures the member until its effect is certain, or until the end of `goal`.
     pub(super) async fn judge(
         &self,
         system: &mut dyn Membership,
         survey: &Survey,
         prepared: &Prepared,
-        end: Instant,
+        goal: Goal<'_>,
     ) -> MeasuredEffect {
         loop {
-            let goal = self.goal(prepared, end);
+            let is_marked = has_opened_gate(&self.gate, prepared);
+            let goal = Goal { adopts: goal.adopts && is_marked, ..goal };
             let Compared { standing, may_vote, witness } = system.compare(goal).await;
             let found = |effect, difference| MeasuredEffect { effect, after: witness, difference };
             let (effect, why) = match standing {
-                Standing::Serves(_) | Standing::Behind(_) if !goal.is_marked => {
+                Standing::Serves(_) | Standing::Behind(_) if !is_marked => {
                     let why = "it participates, but this rejoin has not marked its data directory";
                     // Only a member list shows that this is a voter of the right cluster.
                     if self.joiner.promotion == Promotion::Unlisted {
@@ -71,7 +73,7 @@ impl Rejoin {
                 return found(Effect::Ineffective, why);
             }
             // A measurement that began at `end` would overrun it.
-            if !Wait::until(end - AGAIN, AGAIN).again().await {
+            if !Wait::until(goal.end - AGAIN, AGAIN).again().await {
                 return found(effect, why);
             }
         }

@@ -38,7 +38,9 @@ use quorate_member::agent::AgentLink;
 use quorate_member::footprint::Footprint;
 use quorate_member::own_ids::OwnIds;
 use quorate_member::primitive::cluster::ClusterView;
-use quorate_member::primitive::{Parameter, Parameters, Precondition, Preflight};
+use quorate_member::primitive::{
+    Action, Observation, Parameter, Parameters, Precondition, Preflight,
+};
 use quorate_member::service::Service;
 
 use self::cluster::{Cluster, Node, ask};
@@ -125,6 +127,10 @@ impl Ledger {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl ClusterView for Ledger {
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
+        Some(Observation::of(&self.ask(deadline).await.witness()))
+    }
+
     async fn position(&self, deadline: Duration) -> Option<u64> {
         let says = self.own_status(deadline).await.ok()?;
         (says.is_member() && says.emptied().is_none()).then(|| says.position())

@@ -28,7 +28,7 @@ pub(super) async fn within<T>(
     patience::timeout(limit, work).await.map_err(late)?
 }
 
-/// Returns `step` with `time` from now on, for putting back what it has taken away.
+/// Returns `step` with `time` from now on, for a part that must not be cut short.
 pub(super) fn renewed(step: &Step, time: Duration) -> Step {
     Step { end: Instant::now() + time, ..step.clone() }
 }

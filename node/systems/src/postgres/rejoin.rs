@@ -5,6 +5,7 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Role;
@@ -26,6 +27,7 @@ const SHUT_DOWN: [u64; 2] = [1, 2];
 
 impl Postgres {
     pub(super) async fn rejoin(&self, primary: &MemberId, step: &Step) -> Result<(), String> {
+        let time = step.left();
         let upstream = self.client.upstream(&self.own, primary)?;
         let host_files = HostFiles::new(&self.data_dir, self.agent.data_dir()?);
         host_files.finish_earlier(step).await?;
@@ -50,7 +52,7 @@ impl Postgres {
         }
         // A standby can follow unless it holds WAL from beyond the fork.
         if own.role != Some(Role::Follower) || own.ahead_of(&leading.reading).known > 0 {
-            self.rewind(primary, &host_files, step).await.map_err(|why| {
+            self.rewind(primary, &host_files, (step, time)).await.map_err(|why| {
                 let data_dir = self.data_dir.display();
                 format!("{why}; repair that, or replace {data_dir} with `pg_basebackup -R`, and propose it again")
             })?;
@@ -63,23 +65,22 @@ impl Postgres {
         .await
     }
 
+    /// Each program gets `time`, because a `pg_rewind` that is cut off leaves an unusable directory.
     async fn rewind(
         &self,
         primary: &MemberId,
         host_files: &HostFiles<'_>,
-        step: &Step,
+        (step, time): (&Step, Duration),
     ) -> Result<(), String> {
-        self.recover(step).await?;
+        self.recover(&renewed(step, time)).await?;
         // Until its first checkpoint, a promoted server's control file shows the old timeline.
-        self.client.change(primary, "CHECKPOINT;", step).await?;
+        self.client.change(primary, "CHECKPOINT;", &renewed(step, time)).await?;
         let (data_dir, source) =
             (self.data_dir.to_string_lossy(), self.client.connection(primary)?);
         let rewind =
             self.client.program("pg_rewind", &["-D", &data_dir, "--source-server", &source])?;
-        host_files.set_aside(step).await?;
-        let time = step.left();
-        let rewound = rewind.succeeds_in(step).await;
-        // The files must return, even if the rewind has used up the step's time.
+        host_files.set_aside(&renewed(step, time)).await?;
+        let rewound = rewind.succeeds_in(&renewed(step, time)).await;
         host_files.put_back(&renewed(step, time)).await?;
         rewound.map(drop)
     }

@@ -183,17 +183,22 @@ impl Joins for FileAdapter {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Membership for Joining<'_> {
-    async fn hold_data(&mut self) -> Result<Option<(Reading, Reading)>, String> {
+    async fn hold_data(&mut self) -> Result<(), String> {
         let it = self.adapter;
-        let disk = self.disk.insert(it.disk.take(PATIENCE).await);
+        self.disk = Some(it.disk.take(PATIENCE).await);
         it.make_directory()?;
+        Ok(())
+    }
+
+    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
+        let it = self.adapter;
         // Data that was prepared to start alone could found a cluster.
         let is_plain = matches!(Pending::read(&it.here.state), Ok(None));
         if !it.here.file.join.keeps_data || !is_plain {
-            return Ok(None);
+            return None;
         }
-        let own = Box::pin(it.read_held(disk, it.step)).await.ok();
-        Ok(own.zip(self.donor.as_ref().map(|donor| donor.reading.clone())))
+        let own = Box::pin(it.read_held(self.disk.as_mut()?, it.step)).await.ok()?;
+        Some((own, self.donor.as_ref()?.reading.clone()))
     }
 
     async fn prepare(&mut self, step: &Step) -> Result<(), String> {
@@ -221,7 +226,7 @@ impl Membership for Joining<'_> {
             Ok(now) => compare(&it.here.member, now, &cluster),
             Err(why) => Standing::Unknown(format!("it may still be copying the data: {why}")),
         };
-        if goal.is_marked && matches!(standing, Standing::Serves(_)) {
+        if goal.adopts && matches!(standing, Standing::Serves(_)) {
             it.lineage.adopt(cluster);
         }
         let now = now.unwrap_or_default();

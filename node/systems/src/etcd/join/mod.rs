@@ -147,6 +147,10 @@ impl Membership for Joining<'_> {
         self.etcd.forget_peers()
     }
 
+    async fn list_again(&mut self) -> Option<Result<Vec<Entry>, String>> {
+        Some(self.list().await)
+    }
+
     async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
         let roster = self.roster();
         roster.remove(id, end).await.map_err(|failure| format!("{id:x}: {failure}"))?;
@@ -173,7 +177,7 @@ impl Membership for Joining<'_> {
                 return Standing::Apart(format!("{} has not joined", etcd.member));
             }
             let served = compare::serves(etcd, goal).await;
-            if served.is_ok() && goal.is_marked {
+            if served.is_ok() && goal.adopts {
                 etcd.lineage.follow_cluster().await;
             }
             served.map_or_else(Standing::Unknown, Standing::Serves)

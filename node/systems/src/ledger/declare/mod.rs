@@ -25,7 +25,7 @@ use quorate_member::copies::Copies;
 use quorate_member::host::program::Program;
 use quorate_member::host::{GateConfig, Supervisor};
 use quorate_member::primitive::alone::{
-    AloneSettings, Attempt, Depth, Flaw, Liveness, Request, Seen, StartAlone,
+    AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
 };
 use quorate_member::primitive::{Preflight, PrepareRefused, Witness};
 use quorate_platform::wait::Wait;
@@ -105,7 +105,9 @@ impl StartAlone for Recoverable {
             return Err(request.action.refuse_param("method", why));
         }
         let survivor = &request.declared.survivor;
-        let (now, witness) = Box::pin(self.measure(survivor, request.ask)).await;
+        // The procedure's limit for the last check is that of one call, and a node needs many.
+        let each = if matches!(request.occasion, Occasion::Again(_)) { ASK } else { request.ask };
+        let (now, witness) = Box::pin(self.measure(survivor, each)).await;
         let Some((_, own)) = now.of(survivor) else {
             let why = format!(
                 "{}. Only a running node shows its data, so start it with `quorate agent \
@@ -154,7 +156,20 @@ impl StartAlone for Recoverable {
         Ok(())
     }
 
+    /// A loss counts only if it lasts. The node may still replay its log, or apply an entry between two calls.
     async fn observe(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
+        let wait = Wait::at_most(self.ledger.verify.min(within / 3), POLL);
+        loop {
+            let seen = Box::pin(self.observe_once(attempt, depth, within)).await;
+            if !matches!(seen.flaw, Some(Flaw::Lost(_))) || !wait.again().await {
+                return seen;
+            }
+        }
+    }
+}
+
+impl Recoverable {
+    async fn observe_once(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
         let survivor = attempt.action.param("survivor").unwrap_or(&self.ledger.member);
         let (now, measures) = Box::pin(self.measure(survivor, ASK.min(within / 2))).await;
         let checked = async {
