@@ -227,7 +227,7 @@ fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> Comm
 /// that no permission is spent on such a start.
 fn check_directory(config: &Config, launch: &Launch) -> Result<(), Failure> {
     let Some(own) = &config.gate.directory else { return Ok(()) };
-    check_data_directory(&launch, own).map_err(|other| {
+    check_data_directory(launch, own).map_err(|other| {
         Failure::local(LocalReason::GateClosed, chain(&other))
             .with("why", "directory")
             .with("cluster", &config.cluster)

@@ -47,7 +47,7 @@ impl GatedMember {
             {
                 Err(format!("the program of {} is missing", service.command_setting()))
             }
-            (_, Some(_)) => check_directory(&service).await,
+            (_, Some(_)) => check_directory(service).await,
             (Manager::Unit(unit), None) if unit.has_gate_condition().await? => Ok(()),
             (_, None) => Err(format!("it would start without the gate; {}", service.gate_advice())),
         }

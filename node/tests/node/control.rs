@@ -80,7 +80,7 @@ fn no_two_acts_on_the_member_overlap_and_a_stop_comes_first() {
         matches!(it, Intent::Execute | Intent::Decline(_) | Intent::Enforce | Intent::Begin(_))
     };
     for (first, second) in states.iter().flat_map(|a| states.iter().map(move |b| (a, b))) {
-        for chore in ["", "; chore follow", "; chore relist"] {
+        for chore in ["", "; chore follow", "; chore follow first", "; chore relist"] {
             let state = format!("{first}; {second}{chore}");
             let now = snapshot::parse(&state);
             let intents = next(&now);

@@ -4,11 +4,12 @@
 //! managed process. A person's start passes neither the manager nor the gate.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quorate_member::probe::Reading;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::operating_system::{Command, Members, Status};
 use super::stage::Stage;
@@ -102,7 +103,7 @@ impl Drop for Act {
 impl FakeMembers {
     /// Locks their state.
     pub fn record(&self) -> MutexGuard<'_, Record> {
-        self.0.lock().expect("no panic under the lock")
+        self.0.try_lock().expect("a simulation has one thread, and awaits nothing under this lock")
     }
 
     /// Reads or changes one member.

@@ -59,6 +59,9 @@ pub fn parse(state: &str) -> Snapshot {
             ["follow", words @ ..] => follow(&mut now, words),
             ["list", words @ ..] => list(&mut now, words),
             ["chore", "follow"] => now.chore = Some(Chore::Follow(StartKind::Cold, value("n2"))),
+            ["chore", "follow", "first"] => {
+                now.chore = Some(Chore::Follow(StartKind::First, value("n2")));
+            }
             ["chore", "relist"] => now.chore = Some(Chore::Relist),
             ["no", "answers"] => now.answers = Answers::default(),
             words => unknown(words),

@@ -51,7 +51,7 @@ pub(super) fn check(launch: Launch, directory: &Path) -> Result<Launch, JoinRefu
 /// Returns the cluster that a start on `directory` would found, if it would found one.
 pub(super) fn founding(launch: &Launch, directory: &Path) -> io::Result<Option<Founding>> {
     // A wrapper may hide any setting, and etcd does not start with an unreadable file.
-    let settings = EtcdSettings::read(launch).ok().filter(|_| etcd_program(&launch).is_some());
+    let settings = EtcdSettings::read(launch).ok().filter(|_| etcd_program(launch).is_some());
     let Some(settings) = settings else { return Ok(None) };
     if settings.get(STATE).as_deref() == Some("existing")
         || Storage::of(launch, &settings, directory).has_log()?
@@ -72,7 +72,7 @@ pub(super) fn joining(launch: &Launch, cluster: &str) -> Result<Launch, LaunchEr
     let unset = DISCOVERY.into_iter().filter(|name| settings.has(name)).map(|name| (name, ""));
     let changes: Vec<_> =
         unset.chain([("initial-cluster", cluster), (STATE, "existing")]).collect();
-    with_etcd_settings(&launch, &changes)
+    with_etcd_settings(launch, &changes)
 }
 
 /// The directories in which a start would keep etcd's data.
@@ -89,7 +89,7 @@ impl Storage {
     pub(super) fn of(launch: &Launch, settings: &EtcdSettings, directory: &Path) -> Self {
         let default = || {
             let name = settings.get("name").unwrap_or_else(|| "default".to_owned());
-            etcd_program(&launch).map(|_| launch.path(Path::new(&format!("{name}.etcd"))))
+            etcd_program(launch).map(|_| launch.path(Path::new(&format!("{name}.etcd"))))
         };
         let data = settings.path("data-dir").or_else(default).unwrap_or_else(|| directory.into());
         Self { wal: settings.path("wal-dir").unwrap_or_else(|| data.join("member/wal")), data }

@@ -47,7 +47,7 @@ pub(crate) fn profile() -> Profile {
             commands: include_str!("test.toml").replace("@etcdctl", TEST_CLIENT),
         }),
         start: Some(StartCheck {
-            is_started_by: |launch| etcd_program(&launch).is_some(),
+            is_started_by: |launch| etcd_program(launch).is_some(),
             data_directory,
             alone: Some(ALONE),
             join_only: join_only::check,
@@ -68,7 +68,7 @@ const ALONE: AloneSetting = AloneSetting {
 };
 
 fn data_directory(launch: &Launch) -> Option<String> {
-    let program = &*etcd_program(&launch)?;
+    let program = &*etcd_program(launch)?;
     let settings = EtcdSettings::read(launch).ok()?;
     // A script or wrapper may add the setting, and the word may be a user's name.
     let is_script = |path: PathBuf| {
@@ -98,6 +98,6 @@ pub fn start_alone_setting(
     alone_arguments: &[OsString],
     is_etcd: bool,
 ) -> Result<Option<String>, LaunchError> {
-    let is_etcd = is_etcd || etcd_program(&launch).is_some();
+    let is_etcd = is_etcd || etcd_program(launch).is_some();
     launch.find_alone_setting(alone_arguments, is_etcd.then_some(ALONE))
 }

@@ -173,7 +173,7 @@ fn private_start(launch: &Launch) -> Result<Launch, LaunchError> {
     if settings.get("advertise-client-urls").is_none() {
         changes.push(("advertise-client-urls", url));
     }
-    with_etcd_settings(&launch, &changes)
+    with_etcd_settings(launch, &changes)
 }
 
 /// Carries out the request in the directory `data`, if there is one, before the gate executes `launch`.
@@ -182,7 +182,7 @@ pub(super) fn before_start(launch: &Launch, data: &Path) -> io::Result<()> {
     let Some(raise) = Raise::requested(&path)? else { return Ok(()) };
     let settings = EtcdSettings::read(launch).map_err(io::Error::other)?;
     let log = wal::folder(Some(&settings), data);
-    let is_forced = etcd_forces_new_cluster(&launch).map_err(io::Error::other)?.is_some();
+    let is_forced = etcd_forces_new_cluster(launch).map_err(io::Error::other)?.is_some();
     // Otherwise the declaration never started this member, whose revisions must stay those of its peers.
     if is_forced || is_only_voter(data, &log)? {
         let mut private = private_start(launch).map_err(io::Error::other)?;

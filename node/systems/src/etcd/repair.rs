@@ -130,7 +130,7 @@ impl EtcdAdapter {
     /// or on this host, or one on the path.
     pub(super) async fn restore_tool(&self, launch: &Launch) -> Result<RestoreTool, String> {
         let flag = "--initial-cluster-token";
-        let etcd = etcd_program(&launch).and_then(|program| launch.find(&program));
+        let etcd = etcd_program(launch).and_then(|program| launch.find(&program));
         let find = |name: &str| match &etcd {
             // A tool from another directory may write a store of another version.
             Some(etcd) => Some(etcd.with_file_name(name)),
@@ -141,7 +141,7 @@ impl EtcdAdapter {
         let candidates: Vec<RestoreTool> = match (&self.restore_program, inside) {
             (Some(program), _) => vec![RestoreTool::on_host(program)],
             (None, Some(inside)) => {
-                let etcd = etcd_program(&launch).unwrap_or_default();
+                let etcd = etcd_program(launch).unwrap_or_default();
                 names.map(|it| RestoreTool::in_image(inside, &etcd.with_file_name(it))).collect()
             }
             (None, None) => names.filter_map(find).map(|it| RestoreTool::on_host(&it)).collect(),

@@ -225,7 +225,7 @@ impl EtcdAdapter {
                 "etcd's data-dir is {}; set [adapter.etcd] data_dir to it",
                 used.display()
             )),
-            Some(_) | None => check_directory(&service).await.map(|()| state),
+            Some(_) | None => check_directory(service).await.map(|()| state),
         }
     }
 

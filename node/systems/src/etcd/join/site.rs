@@ -43,7 +43,7 @@ impl<'a> Site<'a> {
         let directory = resolved(gate.directory.as_ref().ok_or("set [gate] directory")?);
         let setting = service.command_setting();
         let launch = service.command().await?.behind_gate();
-        let launch = launch.filter(|launch| etcd_program(&launch).is_some()).ok_or_else(|| {
+        let launch = launch.filter(|launch| etcd_program(launch).is_some()).ok_or_else(|| {
             format!("change {setting} to `quorate gate --config FILE -- etcd ...`")
         })?;
         let settings = EtcdSettings::read(&launch).map_err(|error| error.to_string())?;
