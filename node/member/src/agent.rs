@@ -27,7 +27,7 @@ pub const NOT_RUNNING: &str = "the agent is not running";
 /// A cluster's members, each with its client address if it has joined or moved since `init`.
 pub type Addresses = BTreeMap<MemberId, Option<String>>;
 
-/// What the running agent remembers of its own member.
+/// The running agent's memory of its own member.
 #[derive(Debug, Clone)]
 pub struct Remembered {
     /// The member's cluster.

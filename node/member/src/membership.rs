@@ -180,7 +180,7 @@ pub struct Entry {
     pub votes: bool,
 }
 
-/// What a new member must reach.
+/// The state that a new member must reach.
 #[derive(Debug, Clone, Copy)]
 pub struct Goal<'a> {
     /// The [witness](Survey::witness) from before the join.
@@ -196,7 +196,7 @@ pub struct Goal<'a> {
 /// One measurement of a new member.
 #[derive(Debug)]
 pub struct Compared {
-    /// What the measurement shows.
+    /// The member's standing in its cluster.
     pub standing: Standing,
     /// Whether it may have a vote, as far as it shows that itself.
     pub may_vote: bool,

@@ -33,7 +33,7 @@ pub fn restores(action: &Action) -> bool {
     action.param("method") == Some(RESTORE)
 }
 
-/// What the procedure must know about a system's start alone.
+/// The settings of a system's start alone, for the procedure.
 #[derive(Debug, Clone, Default)]
 pub struct AloneSettings {
     /// The probe that shows that the started member is up. Without one, it is up once it shows no [`Flaw`].
@@ -229,7 +229,7 @@ pub struct Attempt {
     pub skipped: Option<Range<u64>>,
     /// The tag for child processes, by which they are ended. Only an execution has one.
     pub tag: Option<ProposalId>,
-    /// What the steps have done that operators should know.
+    /// The steps' notes for operators.
     pub notes: Vec<String>,
 }
 

@@ -144,7 +144,7 @@ impl Watch {
 /// One measurement after an action, compared with the witness.
 #[derive(Debug, Clone)]
 pub struct Comparison {
-    /// What it shows.
+    /// The result of the comparison.
     pub found: Found,
     /// The measurement.
     pub after: Witness,
