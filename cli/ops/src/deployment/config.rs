@@ -1,6 +1,6 @@
 //! The text of a deployment's configuration files. Paths in them are relative to the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,7 +8,7 @@ use quorate_attest::charter::CoordinatorAddress;
 use quorate_attest::id::ClusterId;
 use quorate_member::profile::{array, quoted};
 
-use super::{Addresses, Deployment, HostPort, Member, RaftTimes};
+use super::{Addresses, Deployment, HostPort, Member, RaftTimes, is_loopback};
 
 /// Formats a member's probe as a string, or its several probes as a list.
 fn probes(member: &Member) -> String {
@@ -243,24 +243,48 @@ fn peer_statements(own: &str, agents: &[AgentAt]) -> String {
     )
 }
 
-/// Gives each agent its member's host and a port of its own, following the coordinators' ports and
-/// skipping those of the members. Returns `None` if the ports run out.
+/// Gives each agent a listener on its member's host, at a port that follows the coordinators'. Returns
+/// `None` if the ports run out.
 pub fn agent_addresses(deployment: &Deployment) -> Option<Vec<HostPort>> {
     let coordinators = &deployment.coordinators;
-    let members: Vec<_> = deployment.members.iter().map(member_endpoint).collect();
     let first = coordinators.iter().map(|one| one.peer_port).max()?.checked_add(1)?;
-    let mut ports =
-        (first..=u16::MAX).filter(|port| members.iter().all(|(_, own)| *own != Some(*port)));
     // Agents that reach the coordinators on loopback all run on the coordinators' host.
     let local = coordinators.iter().find_map(|one| match one.host.parse::<IpAddr>() {
         Ok(ip) => ip.is_loopback().then_some(one.host.as_str()),
         Err(_) => (one.host == "localhost").then_some("127.0.0.1"),
     });
-    let listener = |(host, _): &(&str, _)| {
-        let (host, port) = (local.unwrap_or(host).to_owned(), ports.next()?);
-        Some(HostPort { host, port })
+    agent_listeners(&deployment.members, local, first)
+}
+
+/// Gives each agent a listener on its member's host, or on `common_host`. Agents on separate hosts get
+/// the same port, so that one firewall rule serves all. Returns `None` if the ports run out.
+pub fn agent_listeners(
+    members: &[Member],
+    common_host: Option<&str>,
+    first_port: u16,
+) -> Option<Vec<HostPort>> {
+    let of_members = BTreeSet::from_iter(members.iter().filter_map(|it| member_endpoint(it).1));
+    let mut all: Vec<HostPort> = Vec::new();
+    for member in members {
+        let host = common_host.unwrap_or(member_endpoint(member).0);
+        let ports = (first_port..=u16::MAX).filter(|port| !of_members.contains(port));
+        all.push(free_listener(host, ports, &all)?);
+    }
+    Some(all)
+}
+
+/// Returns a listener on `host`, at the first of `ports` that none of `others` has on the same machine.
+pub fn free_listener<'a>(
+    host: &str,
+    ports: impl IntoIterator<Item = u16>,
+    others: impl IntoIterator<Item = &'a HostPort>,
+) -> Option<HostPort> {
+    let is_beside = |other: &&HostPort| {
+        other.host.eq_ignore_ascii_case(host) || is_loopback(&other.host) && is_loopback(host)
     };
-    members.iter().map(listener).collect()
+    let taken = BTreeSet::from_iter(others.into_iter().filter(is_beside).map(|other| other.port));
+    let port = ports.into_iter().find(|port| !taken.contains(port))?;
+    Some(HostPort { host: host.to_owned(), port })
 }
 
 /// Returns the host and port in a member's probe URL. Without one, its name is its host.

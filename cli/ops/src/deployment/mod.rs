@@ -33,7 +33,7 @@ use quorate_node::playbook::Playbook;
 pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
 pub(crate) use cluster::any_of;
 pub use cluster::{ClusterOptions, NamedMember, check_cluster, distinct};
-pub use config::{agent_addresses, member_endpoint};
+pub use config::{agent_addresses, agent_listeners, free_listener, member_endpoint};
 pub use warnings::warning_lines;
 pub use write::{Written, enrol, write};
 
@@ -240,5 +240,18 @@ mod tests {
         assert_eq!(ports(&["a", "b"], 3), None, "one host, or one for each");
         let six = Addresses { host: "::1".to_owned(), client_port: 7700, peer_port: 7701 };
         assert_eq!(six.client(), "[::1]:7700");
+    }
+
+    #[test]
+    fn agents_share_a_port_unless_they_share_a_machine() {
+        let ports = |members: &str| {
+            let named = members.split(',').map(|one| one.parse().unwrap()).collect();
+            let options = ClusterOptions::new("process".parse().unwrap(), named);
+            let listeners = agent_listeners(&options.members(&[]).unwrap(), None, 7702).unwrap();
+            Vec::from_iter(listeners.iter().map(|one| one.port))
+        };
+        assert_eq!(ports("a=10.0.0.1:80,b=10.0.0.2:80,c"), [7702; 3]);
+        assert_eq!(ports("a=10.0.0.1:80,b=10.0.0.2:80,c=10.0.0.1:81"), [7702, 7702, 7703]);
+        assert_eq!(ports("a=127.0.0.1:80,b=127.0.0.2:7703,c=localhost:81"), [7702, 7704, 7705]);
     }
 }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::redact;
-use quorate_ops::deployment::{HostPort, NamedMember, check_cluster, member_endpoint};
+use quorate_ops::deployment::{
+    HostPort, NamedMember, agent_listeners, check_cluster, free_listener,
+};
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::join::{Cluster, Place, Query};
@@ -90,15 +92,8 @@ impl Record {
         let options = args.options();
         let members = options.members(&[])?;
         check_cluster(&members, &options.playbooks(&members)?)?;
-        let endpoints: Vec<_> = members.iter().map(member_endpoint).collect();
-        let ports = (first_port.max(1)..=u16::MAX)
-            .filter(|port| endpoints.iter().all(|(_, own)| *own != Some(*port)));
-        let each = endpoints.iter().zip(ports);
-        let agents: Vec<_> =
-            each.map(|((host, _), port)| HostPort { host: (*host).to_owned(), port }).collect();
-        if agents.len() < members.len() {
-            return Err(Failure::usage("--agent-port: the agents' ports would exceed 65535"));
-        }
+        let agents = agent_listeners(&members, None, first_port.max(1))
+            .ok_or_else(|| Failure::usage("--agent-port: the agents' ports would exceed 65535"))?;
         let mut warnings = options.warnings(&members);
         for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
             let (name, key) = (&member.name, format!("{}/member.{}", args.cluster, member.name));
@@ -218,9 +213,11 @@ fn relocate(
         None => args.members.push(moved),
     }
     args.system.relocate(member, &place.client.host);
-    let following = || agents.values().map(|one| one.port).max()?.checked_add(1);
-    let port = agents.get(member).map(|old| old.port).or_else(following);
-    let default = port.map(|port| HostPort { host: place.client.host.clone(), port });
+    // A member that moves keeps its agent's port if it can, and a new one gets that of the others.
+    let lowest = agents.values().map(|one| one.port).min();
+    let first = agents.remove(member).map(|old| old.port).or(lowest);
+    let default =
+        first.and_then(|port| free_listener(&place.client.host, port..=u16::MAX, agents.values()));
     agents.extend(place.agent.clone().or(default).map(|at| (member.clone(), at)));
 }
 

@@ -33,8 +33,8 @@ const NO_PINS: &str = "no party has a TLS authority of its own in the charter, s
 pub(crate) struct DescribeArgs {
     #[command(flatten)]
     deployment: DeploymentArg,
-    /// The first agent's port for the other agents; the rest count up [default: after those of the
-    /// other clusters, or 7702]
+    /// The agents' port for each other; agents on one host count up from it [default: after those of
+    /// the other clusters, or 7702]
     #[arg(long, value_name = "PORT")]
     agent_port: Option<u16>,
     #[command(flatten)]
@@ -57,7 +57,7 @@ pub(crate) struct FoundArgs {
     /// operator, each becomes a party with one vote]
     #[arg(long)]
     one_team: bool,
-    /// The first agent's port for the other agents; the rest count up
+    /// The agents' port for each other; agents on one host count up from it
     #[arg(long, default_value_t = AGENT_PORT_DEFAULT, value_name = "PORT")]
     agent_port: u16,
     #[command(flatten)]
