@@ -256,7 +256,7 @@ impl Config {
             }
             None => adapters,
         };
-        let adapters = adapters.with_addresses(&site);
+        let adapters = adapters.with_halts(&site).with_addresses(&site);
         adapters.agent().attach_config(file);
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }

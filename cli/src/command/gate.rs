@@ -515,6 +515,9 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::AgentFailed { .. } => {
             closed("agent", &words).help("check the agent's log and its disk")
         }
+        Refusal::Halted { .. } => {
+            closed("halted", &words).help("`quorate status` shows the command that ends the halt")
+        }
         Refusal::Held { hold, .. } => held(hold.as_deref(), &words, config),
         Refusal::Reserved { token, .. } if !has_action() => {
             let words = format!(

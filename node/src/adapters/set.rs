@@ -32,8 +32,10 @@ use crate::observe::agent_state::AgentState;
 use crate::observe::guarded::GuardedSystems;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::failover::PowerProofs;
+use crate::remediations::halt::Halts;
 use crate::remediations::rejoin::ReadmitAdapter;
 use crate::remediations::restart::judge::RestartJudge;
+use crate::state::held;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -51,6 +53,8 @@ pub struct Adapters {
     evidence: Option<Arc<EvidenceCheck>>,
     /// The owner's rules for the actions of these adapters.
     consent: HostConsent,
+    /// The halts that hold the member.
+    halts: Option<Arc<Halts>>,
     /// The table `[adapter.data]`.
     pub(super) data: Option<Arc<Data>>,
     /// The devices of `[adapter.fence]`.
@@ -92,7 +96,7 @@ impl Adapters {
     pub(crate) async fn touch(&self, action: &Action, by_kind: Touch) -> Touch {
         match self.of(action.kind) {
             Ok(adapter) if adapter.restarts_member(action).await => Touch::Restart,
-            _ => by_kind,
+            _ => self.halts.as_ref().and_then(|halts| halts.touch(action)).unwrap_or(by_kind),
         }
     }
 
@@ -217,6 +221,34 @@ impl Adapters {
             None => readmit,
         };
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+    }
+
+    /// Lets `halt` hold the member, if this agent can stop it. A configured mode comes first, but a `resume`
+    /// still ends a halt from before that was configured.
+    #[must_use]
+    pub(crate) fn with_halts(mut self, site: &Site<'_>) -> Self {
+        let executes_halt = !self.by_kind.contains_key(&Kind::Halt);
+        let service = self.remains.service();
+        let Some(service) = service.filter(|_| executes_halt || held::is_halted(site.data_dir))
+        else {
+            return self;
+        };
+        let configured = self.by_kind.remove(&Kind::Resume);
+        let (table, modes) = configured.map_or((None, None), |it| (it.table, Some(it.adapter)));
+        let halts = Arc::new(Halts {
+            cluster: site.cluster.clone(),
+            member: site.member.clone(),
+            service,
+            agent: self.agent().clone(),
+            needs_cold_start: self.needs(StartKind::Cold),
+            executes_halt,
+            modes,
+        });
+        self.by_kind
+            .entry(Kind::Halt)
+            .or_insert(AdapterEntry { table: None, adapter: halts.clone() });
+        self.by_kind.insert(Kind::Resume, AdapterEntry { table, adapter: halts.clone() });
+        Self { halts: Some(halts), ..self }
     }
 
     /// Returns the member's backups, if `[adapter.data]` names a store.

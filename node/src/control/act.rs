@@ -37,6 +37,7 @@ impl Worker {
                 return Ok(stopper.replace(hold.cloned(), next).await?);
             }
             Intent::EndHold => return Ok(stopper.end(hold.cloned()).await?),
+            Intent::EndHalt => stopper.end_halt(),
             Intent::Stop { strays, then } => {
                 let tracks_hosts =
                     view.history().is_some_and(|log| log.charter().version() >= Version::V3);

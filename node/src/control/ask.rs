@@ -21,9 +21,8 @@ use super::relist::kept_list;
 use super::snapshot::{Answers, OpenFacts, OpenStart, TurnFacts};
 use super::{Intent, Question, Snapshot, Worker};
 use crate::adapters::Adapters;
-use crate::execute::preflight::start::is_formed;
 use crate::log::trust::View;
-use crate::reading::Readings;
+use crate::reading::{Readings, is_formed};
 use crate::state::hold::Hold;
 
 /// The timeout of one probe.

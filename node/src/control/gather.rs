@@ -69,6 +69,7 @@ impl Worker {
             log,
             hold,
             hold_file,
+            is_halted: held::is_halted(&stopper.data_dir),
             order,
             to_follow,
             answers,
@@ -88,6 +89,9 @@ impl Worker {
                 && isolations.returning(cluster, member).is_none(),
             is_gate_unsettled: is_unsettled(Topic::Gate),
             readmission: log.and_then(|log| readmission(log, cluster, member)),
+            returns_by_start: log
+                .and_then(|log| log.newest_start(cluster))
+                .is_some_and(|start| start.returning.contains(member)),
             has_alarm: view.alarm().is_some(),
             is_upgrade_pending: view.is_upgrade_pending(),
             head: log.map(History::charter).zip(view.head()).map(|(charter, head)| HeadFacts {

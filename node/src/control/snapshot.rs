@@ -27,6 +27,8 @@ pub struct Snapshot {
     pub hold: Option<Hold>,
     /// The hold in `gate.held`.
     pub hold_file: Option<Hold>,
+    /// Whether `gate.halted` has the hold of a voted `halt`.
+    pub is_halted: bool,
     /// For how long no open proposal has needed the hold.
     pub unneeded_for: Duration,
     /// The newest delivery of the member's stop, or of its withdrawal, to the coordinators.
@@ -56,6 +58,8 @@ pub struct LogFacts {
     pub is_gate_unsettled: bool,
     /// The member's newest readmission.
     pub readmission: Option<FencingToken>,
+    /// The newest declaration is a start that fences the member only to bring it back with its data.
+    pub returns_by_start: bool,
     /// The coordinators have contradicted the log.
     pub has_alarm: bool,
     /// The rules are too old for any action.

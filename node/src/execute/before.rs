@@ -148,7 +148,9 @@ pub(super) fn at_gate(proposal: &Proposal) -> AcceptedLoss {
     match proposal.kind.touch() {
         Touch::Rejoin | Touch::Replace => AcceptedLoss::Any,
         Touch::Start | Touch::Restart => AcceptedLoss::of(proposal),
-        Touch::Nothing if proposal.kind == Kind::RestartDependency => AcceptedLoss::of(proposal),
+        Touch::Nothing if matches!(proposal.kind, Kind::RestartDependency | Kind::Resume) => {
+            AcceptedLoss::of(proposal)
+        }
         Touch::Nothing | Touch::Stop | Touch::Promote => AcceptedLoss::UpTo(Loss::NONE),
     }
 }

@@ -65,6 +65,7 @@ impl Gate {
             key: self.key_standing(view.history()),
             isolated_by: self.isolation(&view),
             held: held::read(data_dir),
+            halted: held::read_halt(data_dir),
             used: used::FILE.inside(data_dir).read(),
             asked: Asked::default(),
         })

@@ -89,10 +89,7 @@ impl HoldRequests<'_> {
             stage: Stage::Holding,
         };
         let held = self.journal.with(move |journal| {
-            // One that is on its way out is no ground for anything any more: this is a new one.
-            let is_over = |held: &&Hold| matches!(held.stage, Stage::Releasing(_));
-            let standing = journal.held().filter(|held| !is_over(held)).cloned();
-            let hold = standing.unwrap_or(asked);
+            let hold = asked.unless_standing(journal.held());
             journal.hold(Some(&hold)).map(|()| hold)
         });
         let hold = held.await??;
@@ -115,7 +112,10 @@ impl HoldRequests<'_> {
         };
         if dead {
             let member = &self.who.member;
-            let why = format!("{member} is declared dead or fenced: only `readmit` brings it back");
+            let why = format!(
+                "{member} is declared dead or fenced: only `readmit`, or the start that has fenced \
+                 it, brings it back"
+            );
             return Ok(Answer::Failed { why });
         }
         let now = self.clock.now();

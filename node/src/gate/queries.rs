@@ -47,14 +47,21 @@ impl Gate {
         self.known(LogTime::MAX).is_ok_and(|known| !known.is_heard)
     }
 
-    /// Returns whether this host knows of a hold, an isolation or a tombstone of its member.
+    /// Returns whether this host knows of a hold, a halt, an isolation or a tombstone of its member.
     #[must_use]
     pub fn is_barred(&self) -> bool {
         let Who { cluster, member, .. } = &self.who;
         let view = self.view();
         held::read(&self.config.data_dir).is_ok_and(|file| file != HeldFile::None)
+            || self.is_halted()
             || self.isolation(&view).is_some()
             || view.history().is_some_and(|log| log.tombstoned(cluster).contains(member))
+    }
+
+    /// Returns whether a voted `halt` keeps the member stopped.
+    #[must_use]
+    pub fn is_halted(&self) -> bool {
+        held::is_halted(&self.config.data_dir)
     }
 
     /// Returns whether every start passes unchecked, because the host is only watched. A gate that knows

@@ -82,8 +82,15 @@ pub enum Refusal {
     /// The agent could not save its state, so `gate.state` may be outdated.
     #[error("the agent could not save its state: {why}")]
     AgentFailed { why: String },
+    /// A voted `halt` keeps it stopped.
+    #[error("{member} is halted{}: it does not start until a vote ends the halt", held(hold.as_deref(), "gate.halted"))]
+    Halted {
+        member: MemberId,
+        /// The halt's hold, if it can be read.
+        hold: Option<Box<Hold>>,
+    },
     /// An operator holds it stopped, and a declaration may rely on that.
-    #[error("{member} is held stopped on this host{}: it does not start until it is released", held(hold.as_deref()))]
+    #[error("{member} is held stopped on this host{}: it does not start until it is released", held(hold.as_deref(), "gate.held"))]
     Held {
         member: MemberId,
         /// The hold, if it can be read.
@@ -232,8 +239,8 @@ impl AloneRefused {
     }
 }
 
-fn held(hold: Option<&Hold>) -> String {
-    let damaged = || " by a file gate.held that is empty or damaged".to_owned();
+fn held(hold: Option<&Hold>, file: &str) -> String {
+    let damaged = || format!(" by a file {file} that is empty or damaged");
     hold.map_or_else(damaged, |hold| {
         format!(" since {}, {}", hold.since.utc(), hold.reason.to_text())
     })

@@ -55,6 +55,7 @@ pub(super) struct Facts<'a> {
     pub(super) key: io::Result<KeyStanding>,
     pub(super) isolated_by: Option<DecisionNumber>,
     pub(super) held: io::Result<HeldFile>,
+    pub(super) halted: io::Result<HeldFile>,
     /// The highest token under which the member has started alone.
     pub(super) used: io::Result<Option<FencingToken>>,
     pub(super) asked: Asked,
@@ -135,7 +136,8 @@ pub(super) fn judge(facts: &Facts<'_>) -> Result<Opening, Closed> {
     let mut warnings = Vec::from_iter(warning.iter().map(ToString::to_string));
     warnings.extend(facts.marker_damage.clone());
 
-    // 3. A hold. Every planned start but a restart lifts it first.
+    // 3. A halt, and a hold. Every planned start but a restart lifts a hold first.
+    not_halted(facts)?;
     if facts.planned.is_none_or(|planned| planned == Planned::Restart) {
         not_held(facts)?;
     }
@@ -238,6 +240,15 @@ fn not_dead_then(facts: &Facts<'_>, planned: Planned) -> Result<(), Refusal> {
         return Ok(());
     }
     not_dead(facts.who, known, cluster, &facts.place, facts.is_where_readmitted)
+}
+
+fn not_halted(facts: &Facts<'_>) -> Result<(), Refusal> {
+    let hold = match facts.halted.as_ref().map_err(unreadable)? {
+        HeldFile::None => return Ok(()),
+        HeldFile::Held(hold) => Some(Box::new(hold.clone())),
+        HeldFile::Unreadable => None,
+    };
+    Err(Refusal::Halted { member: facts.who.member.clone(), hold })
 }
 
 /// Neither the agent nor what it left says that a person keeps the member stopped.

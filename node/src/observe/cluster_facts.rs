@@ -19,7 +19,7 @@ use quorate_member::followed::Followed;
 
 use super::agent_state::AgentState;
 use crate::reading::MemberMemory;
-use crate::state::held::{self, HeldFile};
+use crate::state::held;
 
 /// Returns the members of `cluster` in `charter`.
 pub(crate) fn addresses(charter: &Charter, cluster: &ClusterId) -> Addresses {
@@ -112,7 +112,7 @@ impl AgentFacts for AgentState {
     }
 
     fn is_held(&self, data_dir: &Path) -> bool {
-        !matches!(held::read(data_dir), Ok(HeldFile::None))
+        held::keeps_stopped(data_dir)
     }
 
     fn data_dir(&self) -> Result<&Path, String> {

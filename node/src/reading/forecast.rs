@@ -69,8 +69,14 @@ impl Forecast {
             return Some(forecast).filter(|it| it.loss != Loss::NONE);
         }
         if !touch.changes_data() {
-            return Self::of_unsaved((touch, own), unsaved?, (&*all, &names), |counted| {
+            // A halted member comes back with what its disk keeps, whatever the others hold now.
+            let (unsaved, halts) = (unsaved?, action.kind == Kind::Halt);
+            let touch = if halts && unsaved.is_running { Touch::Restart } else { touch };
+            return Self::of_unsaved((touch, own), unsaved, (&*all, &names), |counted| {
                 readings.drop_given_up(counted);
+                if halts && action.target.as_str().starts_with("cluster:") {
+                    drop_stopping_followers(counted, own);
+                }
             });
         }
         add_readings(all, &names, &measured.members);
@@ -142,6 +148,15 @@ impl Forecast {
             unsaved.is_running && matches!(self.kept.role, Some(Role::Writer | Role::Follower));
         if moves { "any".to_owned() } else { self.loss.to_string() }
     }
+}
+
+/// Keeps a follower from counting on the memory of the other followers, which stop with it. The writer's own
+/// host weighs what the writer holds.
+fn drop_stopping_followers(all: &mut ClusterReadings, own: &MemberId) {
+    let before = all.clone();
+    let follows =
+        |it: &MemberId| before.of(it).is_some_and(|it| it.reading.role == Some(Role::Follower));
+    all.retain(|member| member == own || !follows(own) || !follows(member));
 }
 
 /// Puts readings that were taken just now in place of the agents' own.

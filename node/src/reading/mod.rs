@@ -25,6 +25,12 @@ pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writ
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
 
+/// Returns whether the cluster runs. Its writes may wait, as under flow control, which no start cures.
+pub(crate) fn is_formed(all: &ClusterReadings) -> bool {
+    all.serves() == Some(true)
+        || all.current().any(|(_, note)| note.reading.participating == Some(true))
+}
+
 /// An agent's access to the readings of its cluster. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Readings {

@@ -5,6 +5,7 @@ pub mod data;
 pub(crate) mod declare;
 pub(crate) mod external;
 pub(crate) mod failover;
+pub(crate) mod halt;
 pub(crate) mod host_care;
 pub(crate) mod modes;
 pub(crate) mod named;

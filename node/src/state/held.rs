@@ -1,9 +1,12 @@
-//! `gate.held` and `gate.lock`, which enforce a hold while the agent does not answer.
+//! `gate.held`, `gate.halted` and `gate.lock`, which enforce a hold while the agent does not answer.
 //!
-//! The file exists from before the stop is confirmed until nothing depends on it. A gate takes the
+//! `gate.held` exists from before the stop is confirmed until nothing depends on it. A gate takes the
 //! lock in shared mode before it looks for the file, and keeps it until exec. The agent confirms a
 //! stop only if it can take the lock exclusively, so a gate that saw no hold cannot start the
 //! member afterwards.
+//!
+//! `gate.halted` has the hold of a voted `halt`. It is a file of its own, so that no release ends a halt, and no
+//! `resume` ends an operator's hold. Its stop is never signed: no declaration can rest on it, so it ends at once.
 
 use std::io;
 use std::path::Path;
@@ -11,13 +14,23 @@ use std::path::Path;
 use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 
 use super::hold::Hold;
+use super::stopped;
 
-const FILE: Format<Hold, AssumeSafe> = Format::new(
+/// The reason why an action that would start a halted member is refused.
+pub(crate) const HALTED: &str = "its member is halted; decide `resume` first, after a `quorate agent \
+                                 hold` if it must not start yet";
+
+const FILE: Format<Hold, AssumeSafe> = format(
     "gate.held",
-    Header::Checked("quorate-hold", 2..=2),
-    Body::Text(Hold::lines, Hold::parse_lines),
     "the member counts as held; run `quorate agent hold`, then `quorate agent release`",
 );
+const HALT: Format<Hold, AssumeSafe> =
+    format("gate.halted", "the member counts as halted until a `resume`");
+
+const fn format(name: &'static str, advice: &'static str) -> Format<Hold, AssumeSafe> {
+    let body = Body::Text(Hold::lines, Hold::parse_lines);
+    Format::new(name, Header::Checked("quorate-hold", 2..=2), body, advice)
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HeldFile {
@@ -29,13 +42,19 @@ pub(crate) enum HeldFile {
     Unreadable,
 }
 
-/// Reads the file.
+impl From<Found<Hold>> for HeldFile {
+    fn from(found: Found<Hold>) -> Self {
+        match found {
+            Found::Missing => Self::None,
+            Found::Intact(hold) => Self::Held(hold),
+            Found::Damaged => Self::Unreadable,
+        }
+    }
+}
+
+/// Reads `gate.held`.
 pub(crate) fn read(data_dir: &Path) -> io::Result<HeldFile> {
-    Ok(match FILE.inside(data_dir).read()? {
-        Found::Missing => HeldFile::None,
-        Found::Intact(hold) => HeldFile::Held(hold),
-        Found::Damaged => HeldFile::Unreadable,
-    })
+    FILE.inside(data_dir).read().map(HeldFile::from)
 }
 
 /// Writes it, durably.
@@ -48,6 +67,32 @@ pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
     FILE.inside(data_dir).remove()
 }
 
+/// Reads `gate.halted`.
+pub(crate) fn read_halt(data_dir: &Path) -> io::Result<HeldFile> {
+    HALT.inside(data_dir).read().map(HeldFile::from)
+}
+
+/// Returns whether the member is known to be halted. A file that cannot be opened only closes the gate.
+pub(crate) fn is_halted(data_dir: &Path) -> bool {
+    read_halt(data_dir).is_ok_and(|file| file != HeldFile::None)
+}
+
+/// Begins a halt, durably.
+pub(crate) fn begin_halt(data_dir: &Path, hold: &Hold) -> io::Result<()> {
+    HALT.inside(data_dir).write(hold)
+}
+
+/// Ends a halt, durably. The member does not count as crashed afterwards.
+pub(crate) fn end_halt(data_dir: &Path) -> io::Result<()> {
+    stopped::record(data_dir);
+    HALT.inside(data_dir).remove()
+}
+
+/// Returns whether a hold or a halt may keep the member stopped.
+pub(crate) fn keeps_stopped(data_dir: &Path) -> bool {
+    !matches!((read(data_dir), read_halt(data_dir)), (Ok(HeldFile::None), Ok(HeldFile::None)))
+}
+
 #[cfg(test)]
 mod tests {
     use quorate_world::state_file::{assert_frozen, assert_upgrades};
@@ -58,6 +103,7 @@ mod tests {
     fn the_frozen_files_open() {
         let frozen = include_bytes!("../../tests/fixtures/state-files/hold-v2");
         assert_frozen(&FILE, frozen);
+        assert_frozen(&HALT, frozen);
         assert_upgrades(
             &FILE,
             include_bytes!("../../../tests/fixtures/released/agent-n3/data/gate.held"),

@@ -9,7 +9,8 @@
 //! ```
 //!
 //! Once the member is tombstoned the hold is *buried*: the tombstone keeps the member down, and its
-//! readmission ends the hold, even within the same declaration.
+//! readmission ends the hold, even within the same declaration. A start that brings the member back ends
+//! only the hold that was made for it.
 //!
 //! A declaration of death may rely on the signed stop (*dead-stays-dead*, *one-survivor*). So the
 //! gate refuses every start from the first write until enough coordinators have replicated the
@@ -23,7 +24,8 @@ use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, Sentence};
 use quorate_attest::log_time::LogTime;
-use quorate_attest::number::FencingToken;
+use quorate_attest::mutant;
+use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::wording::{self, START_HOLD};
 
 /// First line of a hold's text.
@@ -98,10 +100,38 @@ impl Hold {
         })
     }
 
+    /// Returns the hold of the halt that `decision` has ordered.
+    pub(crate) fn for_halt(
+        (cluster, member): (&ClusterId, &MemberId),
+        decision: DecisionNumber,
+        since: LogTime,
+    ) -> Option<Self> {
+        Some(Self {
+            cluster: cluster.clone(),
+            member: member.clone(),
+            readmission: None,
+            since,
+            reason: format!("by decision {decision}").parse().ok()?,
+            nonce: Nonce::from_bytes([0; 16]),
+            stage: Stage::Holding,
+        })
+    }
+
     /// Returns whether the agent made it for a first or cold start, and so ends it by itself.
     #[must_use]
     pub fn is_for_start(&self) -> bool {
         self.cited_by_start().is_some()
+    }
+
+    /// Returns the hold that stands after an operator has asked for this one. An operator's earlier hold
+    /// stays, because a declaration may cite it. One that ends by itself would take the request with it.
+    #[must_use]
+    pub fn unless_standing(self, present: Option<&Self>) -> Self {
+        let lasts = |it: &&Self| {
+            !matches!(it.stage, Stage::Releasing(_))
+                && (!it.is_for_start() || mutant::is("start-absorbs-a-hold"))
+        };
+        present.filter(lasts).cloned().unwrap_or(self)
     }
 
     fn cited_by_start(&self) -> Option<Digest> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_member::host::durable;
 
-use super::held::{self, HeldFile};
+use super::held;
 
 const MARKER: &str = "member.stopped";
 
@@ -25,7 +25,7 @@ pub(crate) fn forget(data_dir: &Path) {
 
 /// Returns whether the member is held, or has a recorded stop.
 pub(crate) fn was_requested(data_dir: &Path) -> bool {
-    !matches!(held::read(data_dir), Ok(HeldFile::None)) || data_dir.join(MARKER).exists()
+    held::keeps_stopped(data_dir) || data_dir.join(MARKER).exists()
 }
 
 #[cfg(test)]

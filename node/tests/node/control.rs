@@ -43,6 +43,7 @@ fn words(intent: &Intent) -> String {
         Intent::Advance(Stage::Buried) => "BURY the hold",
         Intent::Advance(Stage::Holding) => "HOLD again",
         Intent::EndHold => "END the hold",
+        Intent::EndHalt => "END the halt",
         Intent::Stop { strays: true, then } => {
             &format!("STOP any process, then say {}", state(*then))
         }

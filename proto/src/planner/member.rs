@@ -6,7 +6,7 @@ use quorate_attest::mutant;
 use quorate_attest::reading::ReadingProblem;
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::data::DiskClass;
-use quorate_attest::reading::health::{Health, MemberCondition, Trouble};
+use quorate_attest::reading::health::{Health, MemberCondition, Trouble, cause};
 use quorate_attest::reading::{
     ClusterReadings, MemberReport, Reading, ReadingNote, Role, Seat, Source,
 };
@@ -172,6 +172,11 @@ impl Member {
 
     pub(super) fn trouble(&self) -> Option<&Trouble> {
         self.health.as_ref()?.trouble.as_ref()
+    }
+
+    /// Returns whether its agent keeps it stopped for a voted `halt`.
+    pub fn is_halted(&self) -> bool {
+        self.trouble().is_some_and(|it| it.cause.as_str() == cause::HALTED)
     }
 
     /// Returns whether the member's own agent sees it answer or work, whatever the probes say.

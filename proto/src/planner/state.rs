@@ -225,7 +225,7 @@ impl ClusterState {
     }
 
     /// Returns whether the system needs one member to start alone for a start of this `kind`.
-    pub(super) fn needs(&self, kind: StartKind) -> bool {
+    pub fn needs(&self, kind: StartKind) -> bool {
         self.has_word(kind.as_str())
     }
 

@@ -3,6 +3,7 @@
 //! [`declare_dead`] and [`start`] lead through a recovery. Single decisions go through [`propose`]
 //! and [`vote`]. Every prompt and all output pass through a [`console::Console`].
 
+mod after_resume;
 pub mod arm;
 pub mod confirm;
 pub mod console;

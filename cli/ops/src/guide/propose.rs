@@ -30,7 +30,7 @@ use crate::advice::read;
 use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::proposal::declare::add_default_method;
-use crate::proposal::preflight::{DryRun, may_lose};
+use crate::proposal::preflight::{DryRun, may_hold, may_lose};
 use crate::proposal::{Draft, executors, former, open_draft, step};
 use crate::session::Session;
 use crate::signing::Signer;
@@ -326,7 +326,11 @@ async fn assess(
     };
     // A stalled chain must not wait for a dry run. The executor weighs the restart all the same.
     let is_urgent = proposal.kind == Kind::ForceViewChange;
-    if !submit.dry_run && (is_urgent || !may_lose(proposal.kind)) {
+    // Only a mode takes any other target, and that loses nothing.
+    let is_mode = may_hold(proposal.kind)
+        && proposal.target_member().is_none()
+        && !proposal.target.as_str().starts_with("cluster:");
+    if !submit.dry_run && (is_urgent || is_mode || !may_lose(proposal.kind)) {
         return Ok((proposal, DryRun::default(), assessed));
     }
     if Declaration::declares(&proposal) {
@@ -334,6 +338,9 @@ async fn assess(
         Box::pin(read_disks(session, charter, cluster, Member::awaits_reading, console)).await?;
     }
     let dry_run = DryRun::ask(session, charter, &proposal, |text| console.explain(text)).await?;
+    if may_hold(proposal.kind) && !submit.dry_run && dry_run.is_refused_by_all() {
+        dry_run.check(&proposal)?;
+    }
     if !submit.dry_run && !preflight::is_required(charter, &proposal) && dry_run.loss().is_none() {
         // No data is at stake, so the dry run has no bearing on the vote.
         return Ok((proposal, DryRun::default(), assessed));

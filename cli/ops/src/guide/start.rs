@@ -251,6 +251,7 @@ impl Start<'_> {
             if let Some(decision) = state.declaration_in_slot() {
                 return self.follow(decision).await;
             }
+            self.check_not_halted(&state)?;
             let need = state.start_need(log);
             let StartNeed::Alone(kind) = need else { return self.without_start(state, need).await };
             let mut plan = ProposedStart::of(&state, log, kind, &choices)?;
@@ -307,6 +308,27 @@ impl Start<'_> {
                 ready = None;
             }
         }
+    }
+
+    /// Refuses a start while a halt is in force. The agents would not take part in it.
+    fn check_not_halted(&self, state: &ClusterState) -> Result<(), Failure> {
+        // A member's report lags behind the end of its halt.
+        let halted = state
+            .members
+            .iter()
+            .filter(|it| it.is_halted() && !state.answers.restricted.is_empty());
+        let halted = Vec::from_iter(halted.map(|member| member.id.as_str()));
+        if halted.is_empty() || state.is_started() {
+            return Ok(());
+        }
+        let message = format!("a halt keeps {} stopped", halted.join(", "));
+        let resume = shell::quorate("proposal create resume")
+            .argument(format!("cluster:{}", self.cluster))
+            .option("--reason", "cause found")
+            .flag("--approve");
+        Err(Failure::known(ErrorCode::RuleRefused, message)
+            .with("rule", "cluster-start")
+            .help(resume))
     }
 
     /// Returns the parameters of `plan`, with the loss and the work that its survivor has `measured`.

@@ -2,6 +2,7 @@
 
 use quorate_attest::id::Sentence;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -12,6 +13,7 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, SubmitVoteRequest};
 
+use super::after_resume::start_if_cold;
 use super::confirm::{Danger, Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output};
 use super::preflight::{Review, before_vote, show, show_cost, with_cost};
@@ -99,7 +101,13 @@ async fn cast_after(
         }
         confirm_ungated(&statement, console)?;
     }
-    send(&session, &signed(&signer, &statement, verdict, console)?, submit, console).await
+    let exit =
+        send(&session, &signed(&signer, &statement, verdict, console)?, submit, console).await?;
+    let resumes = statement.kind == Kind::Resume && verdict == VoteChoice::Approve;
+    if resumes && exit == Exit::Ok && !submit.dry_run {
+        return Box::pin(start_if_cold(&session, &statement, submit, console)).await;
+    }
+    Ok(exit)
 }
 
 /// Submits a signed vote, and follows the proposal if that is asked for.

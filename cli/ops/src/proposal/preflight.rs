@@ -36,7 +36,12 @@ pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which membe
 
 /// Returns whether the proposer of a `kind` first asks the executors, who may find a loss.
 pub(crate) fn may_lose(kind: Kind) -> bool {
-    kind.touch() != Touch::Nothing || kind.class() == Class::Irreversible
+    kind.touch() != Touch::Nothing || kind.class() == Class::Irreversible || may_hold(kind)
+}
+
+/// Returns whether a `kind` stops or starts the members on the hosts that have no mode for it.
+pub(crate) const fn may_hold(kind: Kind) -> bool {
+    matches!(kind, Kind::Halt | Kind::Resume)
 }
 
 /// The results of a dry run.
@@ -159,6 +164,13 @@ impl DryRun {
         self.check_loss(proposal)
     }
 
+    /// Returns whether every executor has answered, and has refused the request itself.
+    pub(crate) fn is_refused_by_all(&self) -> bool {
+        let refuses =
+            |it: &Signed<Preflight>| it.statement.unmet().any(|check| check.name == REQUEST_CHECK);
+        self.missing.is_empty() && self.results.iter().all(refuses)
+    }
+
     /// Returns whether a rejoin's executor has found an empty directory, and no loss.
     pub(crate) fn finds_empty(&self) -> bool {
         let mut checks = self.results.iter().flat_map(|signed| &signed.statement.check);
@@ -185,13 +197,14 @@ impl DryRun {
                     "choose a newer backup"
                 } else if Declaration::declares(proposal) {
                     "choose another survivor"
-                } else if proposal.kind.touch().only_stops_or_starts() {
+                } else if proposal.kind.touch().only_stops_or_starts() || may_hold(proposal.kind) {
                     "keep the data as the preflight says"
                 } else {
                     "let another member catch up first"
                 };
                 let mut help = format!("{other}, or give --accept-loss {loss}");
-                if matches!(proposal.kind.touch(), Touch::Stop | Touch::Restart) && loss.known > 0 {
+                let stops = matches!(proposal.kind.touch(), Touch::Stop | Touch::Restart);
+                if (stops || proposal.kind == Kind::Halt) && loss.known > 0 {
                     help += " (`any`, if the member still takes writes)";
                 }
                 return Err(refused(statement, &failure.to_string()).with("loss", loss).help(help));

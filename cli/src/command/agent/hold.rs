@@ -133,6 +133,11 @@ fn tell_former_hosts(config: &Config, env: &Env) {
 pub(super) fn release(args: &ReleaseArgs, env: &Env) -> CommandResult {
     let config = load(&args.config)?;
     let answered = ask_release(&config.data_dir);
+    if Gate::of(&config, Clock::system()).is_ok_and(|gate| gate.is_halted()) {
+        let member = &config.member;
+        env.printer
+            .say(format!("{member} stays halted until a vote ends that; see `quorate status`."));
+    }
     settle(&config, answered, Progress::Free, &args.wait, env)
 }
 

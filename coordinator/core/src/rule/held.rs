@@ -1,5 +1,6 @@
 //! `held`: an agent that keeps its member stopped starts no action, so a decision for it would only
-//! occupy the slot. Declarations and actions that end the hold are exempt.
+//! occupy the slot. Declarations and actions that end the hold are exempt. From rules version 5, so
+//! are a halt and a resume, which leave the hold as it is.
 
 use quorate_attest::declaration::Declaration;
 use quorate_attest::remediation::Kind;
@@ -10,7 +11,8 @@ use crate::rule::{Context, Denial};
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let proposal = context.proposal;
     let ends_it = matches!(proposal.kind, Kind::Abandon | Kind::Readmit);
-    if ends_it || Declaration::declares(proposal) {
+    let is_beside = matches!(proposal.kind, Kind::Halt | Kind::Resume) && context.charter().is_v5();
+    if ends_it || is_beside || Declaration::declares(proposal) {
         return Ok(());
     }
     let charter = context.charter();

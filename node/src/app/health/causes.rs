@@ -224,6 +224,11 @@ pub(super) fn not_ready() -> Option<Trouble> {
     Trouble::new("not-ready", detail, cure)
 }
 
+pub(super) fn halted() -> Option<Trouble> {
+    let cure = "remove the cause of the halt, then vote for its end";
+    Trouble::new(cause::HALTED, "a decision keeps it stopped", cure)
+}
+
 pub(super) fn gate_closed() -> Option<Trouble> {
     let cure = "follow `quorate status`, or the gate's message in the member's log";
     Trouble::new(cause::GATE_CLOSED, "its gate has not opened", cure)

@@ -36,7 +36,7 @@ use super::stops::Stops;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::observe::own_health::{Inputs, OwnRead, Probed};
-use crate::state::held::{self, HeldFile};
+use crate::state::held;
 
 /// The longest pause between two looks. A probe that has another result ends it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -162,7 +162,7 @@ impl HealthWatch {
         {
             system = causes::too_many_connections(limit);
         }
-        let is_held = !passes_probe && !matches!(held::read(&self.agent_dir), Ok(HeldFile::None));
+        let is_held = !passes_probe && held::keeps_stopped(&self.agent_dir);
         let is_stopped = is_held || agent.is_stopped_by_hand();
         let is_shut_out = has_ended && !is_held && self.stops.is_shut_out();
         // A system that has never given a reading is judged by its probe.
@@ -195,7 +195,9 @@ impl HealthWatch {
         self.has_failed_start.store(failed_start.is_some(), Ordering::Relaxed);
         let is_loop = track.follow_restarts(&signs, agent.is_executing());
         let closed_rpc = self.closed_rpc(probed, &signs);
-        health.trouble = if process == ProcessState::AtGate || is_shut_out {
+        health.trouble = if is_held && held::is_halted(&self.agent_dir) {
+            causes::halted()
+        } else if process == ProcessState::AtGate || is_shut_out {
             let loss =
                 system.filter(|it| !is_shut_out && it.cause.as_str() == cause::WOULD_LOSE_DATA);
             disk.or(loss).or_else(causes::gate_closed)

@@ -1,5 +1,5 @@
-//! Keeps the member stopped while it is tombstoned, isolated or held (*dead-stays-dead*), and takes a hold through
-//! its [stages](crate::state::hold).
+//! Keeps the member stopped while it is tombstoned, isolated, halted or held (*dead-stays-dead*), and takes a hold
+//! through its [stages](crate::state::hold).
 
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -49,6 +49,10 @@ pub(super) fn next(now: &Snapshot) -> Vec<Intent> {
         (Some(_), _) | (None, None) => {}
     }
     intents.extend(now.present_hold().map_or_else(|| unheld(now), |hold| held(now, hold)));
+    // The agent of a dead member can claim no `resume`, so its halt would bar the readmission for ever.
+    let is_given_up = now.is_dead() == Some(true)
+        && (!now.log.returns_by_start || mutant::is("start-ends-a-halt"));
+    intents.extend((now.is_halted && now.is_shut_out() && is_given_up).then_some(Intent::EndHalt));
     intents
 }
 
@@ -56,6 +60,9 @@ fn unheld(now: &Snapshot) -> Vec<Intent> {
     match (now.is_shut_out(), now.is_dead()) {
         (true, Some(true)) => vec![Intent::Stop { strays: true, then: Standstill::Stopped(None) }],
         (true, _) => vec![Intent::Stop { strays: true, then: Standstill::Free }],
+        (false, _) if now.is_halted && !mutant::is("halted-member-runs") => {
+            vec![Intent::Stop { strays: false, then: Standstill::Free }]
+        }
         (false, Some(false)) => vec![Intent::LetGo, Intent::Publish(Standstill::Free)],
         (false, _) => vec![Intent::Publish(Standstill::Free)],
     }
@@ -65,11 +72,18 @@ fn held(now: &Snapshot, hold: &Hold) -> Vec<Intent> {
     // Under a mere hold, a start past the manager may be a repair. It only withdraws the stop.
     let then = Standstill::Stopped(Some(hold.digest()));
     let stop = Intent::Stop { strays: now.is_shut_out(), then };
+    // Only an operator ends an operator's hold, unless a vote readmits the member.
+    let outlasts_start =
+        now.log.returns_by_start && !hold.is_for_start() && !mutant::is("start-ends-any-hold");
     match (hold.stage, now.is_dead()) {
         (Stage::Releasing(since), Some(false)) => {
             let end = is_released(now, since).then_some(Intent::EndHold);
             [Intent::Publish(Standstill::Releasing(since))].into_iter().chain(end).collect()
         }
+        (Stage::Buried, Some(false)) if outlasts_start => {
+            vec![Intent::Advance(Stage::Holding), stop]
+        }
+        (Stage::Holding, Some(false)) if outlasts_start => vec![stop],
         // Re-admitted: what kept it down is gone. But the stop stands at the coordinators until it is
         // withdrawn, and another declaration might rest on it.
         (Stage::Buried, Some(false)) => withdraw(now),

@@ -35,6 +35,8 @@ pub enum Intent {
     Advance(Stage),
     /// End the hold, after which the member may start.
     EndHold,
+    /// End the halt, because a tombstone has taken its place.
+    EndHalt,
     /// Stop the member, and publish `then` if that is confirmed.
     Stop {
         /// Also stop a process that somebody has started past its manager.
@@ -69,7 +71,8 @@ pub fn next(now: &Snapshot) -> Vec<Intent> {
         if matches!(intent, Intent::Begin(_)) { &mut chores } else { &mut intents }.push(intent);
     }
     let begins_hold = intents.iter().any(|it| matches!(it, Intent::Hold(_)));
-    let must_stop = now.present_hold().is_some() || now.is_shut_out() || begins_hold;
+    let must_stop =
+        now.present_hold().is_some() || now.is_shut_out() || now.is_halted || begins_hold;
     // The snapshot lacks the new hold, so the next round judges the order.
     let order = if begins_hold { Vec::new() } else { orders::next(now) };
     let executes = order.iter().any(|it| matches!(it, Intent::Execute | Intent::Decline(_)));

@@ -1,11 +1,12 @@
 //! When a decision that awaits this agent is executed, declined, or left waiting.
 
 use quorate_attest::history::Orders;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Kind, Touch};
 
 use super::Intent;
 use crate::control::snapshot::{OrderFacts, Question, Snapshot};
 use crate::journal::Phase;
+use crate::state::held::HALTED;
 use crate::state::hold::{Hold, Stage};
 
 const HELD_FOR_ANOTHER: &str = "its member is held stopped for a start or declaration that is open";
@@ -23,7 +24,12 @@ pub(super) fn next(now: &Snapshot) -> Vec<Intent> {
     {
         return vec![Intent::Execute];
     }
-    match now.present_hold().filter(|_| now.is_held()) {
+    if now.is_halted && !matches!(order.kind.touch(), Touch::Nothing | Touch::Stop) {
+        return vec![Intent::Decline(HALTED)];
+    }
+    // A halt begins and ends beside a hold, which goes on.
+    let is_beside = matches!(order.kind, Kind::Halt | Kind::Resume);
+    match now.present_hold().filter(|_| now.is_held() && !is_beside) {
         Some(hold) => held(now, order, hold),
         None => vec![unless_statements(order, Intent::Execute)],
     }

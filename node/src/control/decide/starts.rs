@@ -52,7 +52,8 @@ pub(super) fn next(now: &Snapshot) -> Vec<Intent> {
         intents.extend((now.answers.open.is_some() && is_over).then_some(release));
     } else if let Some(start) = start.filter(|start| may_stop(now, start)) {
         intents.push(Intent::Hold(start.digest));
-    } else if let Some(start) = now.to_follow.as_ref().filter(|_| hold.is_none()) {
+    } else if let Some(start) = now.to_follow.as_ref().filter(|_| hold.is_none() && !now.is_halted)
+    {
         intents.extend(follow(now, start));
     }
     intents
@@ -64,6 +65,8 @@ fn may_stop(now: &Snapshot, start: &OpenStart) -> bool {
     let is_harmless = start.is_member_idle && start.cluster_serves == Some(false);
     // Under old rules the start would be declined, so its hold would only stop the member.
     !now.log.is_upgrade_pending
+        // One operator can approve a start, and must not end a halt by that.
+        && !now.is_halted
         && start.is_allowed
         && (is_harmless || mutant::is("start-holds-serving-cluster"))
 }

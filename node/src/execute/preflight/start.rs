@@ -8,6 +8,7 @@ use quorate_attest::start::{self, StartKind};
 use quorate_member::primitive::Precondition;
 
 use crate::adapters::Adapters;
+use crate::reading::is_formed;
 
 /// Checks that the system has this kind of start. In another system, the members that come back
 /// would go on with their old cluster.
@@ -29,12 +30,6 @@ pub(super) fn disk_in<'a>(
         None if note.source == Source::Disk => Ok(&note.reading),
         None => Err(format!("{member} is not stopped yet")),
     }
-}
-
-/// Returns whether the cluster runs. Its writes may wait, as under flow control, which no start cures.
-pub(crate) fn is_formed(all: &ClusterReadings) -> bool {
-    all.serves() == Some(true)
-        || all.current().any(|(_, note)| note.reading.participating == Some(true))
 }
 
 /// Returns the conditions of the start `proposal`, whose survivor goes on from `kept` and `has_run`

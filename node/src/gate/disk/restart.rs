@@ -14,6 +14,7 @@ use super::report::{DiskReport, Sight, fault};
 use crate::adapters::Adapters;
 use crate::gate::forecast::{Planned, forecast_in_agent};
 use crate::reading::{DiskCheck, Readings};
+use crate::state::held;
 
 const NAME: &str = "known-data";
 /// The name of the condition that the gate would open.
@@ -28,6 +29,10 @@ pub(crate) async fn restart_condition(
 ) -> Option<Precondition> {
     let readings = adapters.agent().readings()?;
     let planned = Planned::by(action, readings)?;
+    // A member without a gate stays halted too.
+    if adapters.agent().data_dir().is_ok_and(held::is_halted) {
+        return Some(Precondition::check(GATE, false, held::HALTED));
+    }
     let known = readings.known_data();
     if action.adopts_data() && known.replication == Replication::Quorum {
         // The other members would have to be stopped, or they would go on as a second cluster.

@@ -46,6 +46,7 @@ fn answer(cases: &[Case]) -> String {
         key: Ok(KeyStanding::Listed),
         isolated_by: None,
         held: Ok(HeldFile::None),
+        halted: Ok(HeldFile::None),
         used: Ok(None),
         asked: Asked {
             statements: Some(PeerReplies::Missing(vec!["no statement from n1".into()])),
@@ -153,12 +154,13 @@ const DEAD: Case = (dead, as_is, "fenced by decision 1");
 const ALONE: Case = (survivor, offer, "starts alone under 1.1");
 
 /// Refusals that can hold together. An earlier one wins.
-const PRECEDENCE: [Case; 12] = [
+const PRECEDENCE: [Case; 13] = [
     (same, |it, _| it.key = Ok(KeyStanding::Replaced), "another host has replaced this one"),
     (same, |it, _| it.isolated_by = "7".parse().ok(), "fenced by decision 7"),
     DEAD,
     (same, alarm, "the log contradicts itself"),
     (same, |it, _| it.key = Err(io::Error::other("no key")), "data directory: no key"),
+    (same, |it, _| it.halted = Ok(HeldFile::Unreadable), "is halted"),
     HELD,
     (
         same,

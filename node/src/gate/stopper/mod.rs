@@ -123,6 +123,13 @@ impl Stopper {
         Ok(true)
     }
 
+    /// Removes `gate.halted`.
+    pub(crate) fn end_halt(&self) {
+        if let Err(failure) = held::end_halt(&self.data_dir) {
+            tracing::error!(member = %self.member, %failure, "the halt cannot be ended");
+        }
+    }
+
     fn try_file(&self, what: &str, done: io::Result<()>) -> bool {
         if let Err(failure) = &done {
             tracing::error!(member = %self.member, %failure, "gate.held cannot be {what}");

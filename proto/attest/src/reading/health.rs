@@ -62,6 +62,8 @@ pub mod cause {
     pub const RAN_WHILE_SHUT_OUT: &str = "ran-while-shut-out";
     /// The member has reached a halt that its operators have planned, as for an upgrade.
     pub const PLANNED_HALT: &str = "planned-halt";
+    /// A voted `halt` keeps the member stopped.
+    pub const HALTED: &str = "halted";
     /// The member's state digest differs from the other members' at one position. No agent signs this
     /// cause: the reader of all the digests derives it.
     pub const STATE_DIFFERS: &str = "state-differs";

@@ -55,7 +55,9 @@ fn is_doomed(member: &Member, operation: &Operation) -> bool {
     let starts = matches!(operation, StartMember(_) | Restart(..));
     member.trouble().is_some_and(|trouble| match trouble.cause.as_str() {
         cause::WOULD_LOSE_DATA => starts,
-        cause::CANNOT_REJOIN => starts || matches!(operation, Rejoin(_) | Readmit(_) | SetAside(_)),
+        cause::CANNOT_REJOIN | cause::HALTED => {
+            starts || matches!(operation, Rejoin(_) | Readmit(_) | SetAside(_))
+        }
         _ => false,
     })
 }

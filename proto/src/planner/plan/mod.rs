@@ -16,6 +16,7 @@ mod watched;
 mod wrong_data;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::reading::Cause;
 
 use super::first_step::FirstStep;
 use super::member::Member;
@@ -45,9 +46,10 @@ pub struct Candidate {
     pub is_recommended: bool,
 }
 
-/// Returns the plan, or `None` if the cluster needs none, no step is known, or a settlement must come first.
+/// Returns the plan, or `None` if the cluster needs none, no step is known, or a settlement or the end of a halt
+/// must come first.
 pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
-    if state.is_untroubled() || state.is_unsettled() {
+    if state.is_untroubled() || state.is_unsettled() || state.is_halted() {
         return None;
     }
     if let Some(plan) = state.strategy().and_then(|_| waiting_hosts(state)) {
@@ -127,6 +129,12 @@ fn waiting_hosts(state: &ClusterState) -> Option<RecoveryPlan> {
 }
 
 impl ClusterState {
+    /// Returns whether the cluster is down because a voted `halt` keeps its members stopped.
+    pub fn is_halted(&self) -> bool {
+        self.answers.verdict.as_ref().is_some_and(|it| it.cause == Cause::Halted.as_str())
+            && self.members.iter().any(Member::is_halted)
+    }
+
     /// Returns the plan that ends an outage of a cluster that recovers by a declaration, whatever is
     /// proposed already, and whether or not the coordinators can decide.
     pub(super) fn outage(&self) -> Option<RecoveryPlan> {

@@ -130,6 +130,7 @@ impl ClusterReport {
             _ if class == Some(DiskClass::Foreign) => ["holds foreign data", "hold foreign data"],
             _ if one.has_cause(&[cause::STATE_DIFFERS]) => ["has diverged", "have diverged"],
             _ if one.has_cause(&[cause::PLANNED_HALT]) => ["has halted", "have halted"],
+            _ if one.has_cause(&[cause::HALTED]) => ["is halted", "are halted"],
             Condition::Gone if one.start_command.is_some() && !one.is_cut_off => BY_HAND,
             Condition::Gone if is(MemberCondition::CannotStart) => ["cannot start"; 2],
             Condition::Gone if is(MemberCondition::Crashed) => ["has crashed", "have crashed"],

@@ -260,7 +260,12 @@ impl ClusterReport {
 
     fn concern(&self, one: &MemberReport) -> Option<Concern> {
         // People have decided these states, or are still setting the member up.
-        if matches!(one.seat, Seat::Dead | Seat::Joining) || one.is_cut_off || one.is_unstarted {
+        let is_halted = self.halt.is_some() && one.has_cause(&[cause::HALTED]);
+        if matches!(one.seat, Seat::Dead | Seat::Joining)
+            || one.is_cut_off
+            || one.is_unstarted
+            || is_halted
+        {
             None
         } else if one.has_agent == Some(false) {
             Some(Concern::Silent)
@@ -387,11 +392,21 @@ impl ClusterReport {
         self.needs_cold_start && !is_formed && !can_form && (live > 1 || self.voters().count() == 1)
     }
 
+    /// Returns whether the members that a halt keeps stopped explain an outage. A failure beside a few of them
+    /// must still page.
+    fn lacks_halted_members(&self) -> bool {
+        let is_halted = |one: &&MemberReport| one.has_cause(&[cause::HALTED]);
+        let halted = votes(self.voters().filter(is_halted));
+        halted > self.spare() || halted > 0 && self.missing().all(|one| is_halted(&one))
+    }
+
     fn explain(&self, outage: Outage) -> ClusterHealth {
         let Outage { cause, since, summary, is_young } = outage;
         let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
         let is_whole = self.voters_that(Condition::Gone).next().is_none();
-        let may_be_meant = cause == Cause::NoWrites || cause == Cause::Stalled && is_whole;
+        let may_be_meant = cause == Cause::NoWrites
+            || cause == Cause::Stalled && is_whole
+            || self.lacks_halted_members();
         if !self.has_started() {
             let summary = because("it has not been started yet", &details);
             self.conclude((down, Cause::NotStarted), None, summary)
