@@ -45,6 +45,7 @@ With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter cometbft and --cometbft-home, it gets what readings, restarts and bans need.
 With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
 With etcd or a --system, --fence-agent lets a declaration prove that a lost host is off, and not wait for it.
+With --adapter nostr-file and --deny-list, or nostream or nip86 and --admin-secret, relays ban a flooder.
 With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
 The network name prefixes every identity; signatures are valid only within one network.
 init validates what it writes. It starts nothing and changes no existing file.")]
@@ -238,6 +239,7 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
     };
     let system = systems::profile(deployment.adapter.as_str());
     let is_shared = system.is_some_and(|system| system.shared_engine.is_some());
+    let is_independent = systems::is_independent(deployment.adapter.as_str());
     let install = |kind, role: &str, id: &dyn std::fmt::Display, host: &str| {
         let install = shell::command(["quorate-install", kind, &format!("{dir}/{role}-{id}")]);
         format!("{install} && systemctl enable --now quorate-{role}  # as root on {host}")
@@ -281,7 +283,7 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
             Some(unit) => {
                 format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)
             }
-            None if is_shared => return None,
+            None if is_shared || is_independent && member.command.is_empty() => return None,
             None if include.first_start.is_empty() => start,
             None => format!("{start} -- {}", shell::command(&include.first_start)),
         })

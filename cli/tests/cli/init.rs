@@ -29,6 +29,26 @@ fn command_of(config: &Config) -> String {
 }
 
 #[test]
+fn a_relay_gets_its_adapter_and_the_playbook_for_floods() {
+    for (adapter, flag, key) in [
+        ("nostr-file", "--deny-list", "file"),
+        ("nostream", "--admin-secret", "password_file"),
+        ("nip86", "--admin-secret", "key_file"),
+    ] {
+        let (said, config) = configured(adapter, &[flag, "/srv/{member}/settings.yaml"]);
+        let table = &config.adapter[adapter];
+        assert_eq!(table[key].as_str(), Some("/srv/n2/settings.yaml"));
+        assert_eq!(table["flood"]["relay"].as_str(), Some("ws://127.0.0.1:9002"));
+        assert_eq!(said["playbooks"], serde_json::json!(["s29-flood.toml"]));
+        assert!(!said["nextSteps"].to_string().contains("start-member"), "{said}");
+
+        let (said, config) = configured(adapter, &["--members", "n1=http://a:1,n2=http://b:1"]);
+        assert!(said["warnings"].to_string().contains(&format!("without {flag}")), "{said}");
+        assert!(config.adapter.is_empty());
+    }
+}
+
+#[test]
 fn etcd_gets_a_gated_command_an_adapter_playbooks_and_a_recovery_time() {
     let (said, config) = configured("etcd", &[]);
     let command = command_of(&config);

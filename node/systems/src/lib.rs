@@ -35,6 +35,7 @@ static PROFILES: LazyLock<Vec<Profile>> = LazyLock::new(|| {
         ledger::profile::profile(),
         neo::profile::profile(),
         nostr::profile::nip86(),
+        nostr::profile::file(),
         nostr::profile::nostream(),
         qfs::profile::profile(),
         redis::profile(),

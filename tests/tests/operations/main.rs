@@ -13,4 +13,5 @@ mod monitoring;
 mod notify;
 mod package;
 mod qfs;
+mod relays;
 mod signals;

@@ -138,7 +138,11 @@ impl ClusterOptions {
             .map(|(named, at)| Member { include: shared.clone(), ..self.member(named, at) })
             .collect();
         match (self.template(), self.missing()) {
-            (Some(_), _) if self.members.iter().any(|named| named.url.is_some()) => {
+            // A relay without an adapter is only probed, which a URL can describe.
+            (Some(_), missing)
+                if self.members.iter().any(|named| named.url.is_some())
+                    && !(missing.is_some() && systems::is_independent(self.adapter.as_str())) =>
+            {
                 let message = format!("--members: with --adapter {}, give HOST:PORT", self.adapter);
                 return Err(Failure::usage(message).help("leave out the URL's scheme and path"));
             }

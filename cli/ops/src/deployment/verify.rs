@@ -62,7 +62,8 @@ fn agent(path: &Path, deployment: &Deployment) -> Result<(), Box<dyn std::error:
 /// Copies an agent's configuration, with local substitutes for the certificates and credentials
 /// that exist only on the member's host. Returns the names of the new files.
 fn write_copies(folder: &Path, member: &Member) -> Result<Vec<String>, Failure> {
-    key_file::create_secret(&folder.join(SECRET), b"substitute")?;
+    // It passes as a password, and as a key in hexadecimal digits.
+    key_file::create_secret(&folder.join(SECRET), &[b'1'; 64])?;
     let mut names = vec![SECRET.to_owned()];
     for name in
         ["agent.toml"].into_iter().chain(member.include.iter().filter_map(Include::included))
@@ -92,7 +93,7 @@ fn substitute(name: &str, value: &mut toml::Value) {
             ("tls", "ca") => *value = "ca.pem".into(),
             ("tls", "certificate") => *value = "tls.pem".into(),
             ("tls", "key") => *value = "tls.key".into(),
-            ("auth", "password_file" | "token_file") => *value = SECRET.into(),
+            (_, "password_file" | "key_file") | ("auth", "token_file") => *value = SECRET.into(),
             _ => substitute(key, value),
         }
     }

@@ -8,7 +8,7 @@ use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
 
-const HEADING: &str = "Guarded CometBFT, etcd, InferaDB Ledger, neo-go, PostgreSQL, QFS or --system (paths are on the members' hosts)";
+const HEADING: &str = "Guarded CometBFT, etcd, InferaDB Ledger, neo-go, PostgreSQL, QFS, relays or --system (paths are on the members' hosts)";
 
 /// Facts about the guarded system that `init` cannot know. `{member}` in a path stands for the
 /// member's name.
@@ -95,6 +95,18 @@ pub(super) struct SystemArgs {
     /// Command by which an agent runs `bridge.py SOCKET` on the QFS engine's host, split at spaces
     #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
     qfs_bridge: Option<String>,
+    /// File with a relay's banned keys, for --adapter nostr-file; may contain {member}
+    #[arg(long, value_name = "FILE", group = "data")]
+    deny_list: Option<String>,
+    /// Place of the list in that file [default: limits.event.pubkey.blacklist in .yaml, .yml and .json, else one key a line]
+    #[arg(long, value_name = "NAME.NAME", requires = "deny_list")]
+    deny_list_key: Option<String>,
+    /// Command that makes the relay read that file again, split at spaces; may contain {member} [default: the relay watches it]
+    #[arg(long, value_name = "COMMAND", requires = "deny_list")]
+    reload_command: Option<String>,
+    /// File with nostream's admin password, or the secret key of a NIP-86 administrator; may contain {member}
+    #[arg(long, value_name = "FILE", group = "data")]
+    admin_secret: Option<String>,
     #[command(flatten)]
     #[serde(skip_serializing_if = "FenceArgs::is_empty")]
     fence: FenceArgs,
@@ -143,6 +155,8 @@ impl SystemArgs {
             &mut self.token_file,
             &mut self.gate_program,
             &mut self.pg_bin,
+            &mut self.deny_list,
+            &mut self.admin_secret,
             &mut self.chain.neo_config,
             &mut self.chain.cometbft_home,
         ];

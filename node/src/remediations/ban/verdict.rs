@@ -96,11 +96,15 @@ impl BanProcedure {
                 return (Effect::Effective, None);
             }
             if !wait.again().await {
-                let why = format!(
-                    "{} is banned but still connected; remove it from the node's manual and \
-                     allow-listed peers",
-                    list(&connected)
-                );
+                let advice = match self.system.naming {
+                    Naming::Entry(_) => {
+                        "accepted; check that the member uses this list, and reloads it"
+                    }
+                    Naming::Addresses(_) => {
+                        "connected; remove it from the node's manual and allow-listed peers"
+                    }
+                };
+                let why = format!("{} is banned but still {advice}", list(&connected));
                 return (Effect::Ineffective, Some(why));
             }
         }

@@ -2,10 +2,12 @@
 //!
 //! A control publication shows that a ban *blocks no other key*: an event signed with the
 //! operator's key must be stored and returned on another connection. The agent lacks the banned
-//! key, so it cannot check that its events are refused.
+//! key, so it cannot check that its new events are refused.
 
+mod file;
 mod flood;
 mod forgery;
+mod init;
 pub(crate) mod nip86;
 pub(crate) mod nostream;
 pub(super) mod profile;
@@ -174,17 +176,8 @@ impl Control {
         let tag = format!("{}/{name}", self.tag);
         let key = NostrKey::current(&self.key_file)?;
         let event = key.event(KIND_CONTROL, &[["d", &tag]], "quorate control")?;
-        let mut socket = connect(&self.relay).await?;
-        send(&mut socket, &json!(["EVENT", event])).await?;
-        loop {
-            let said = receive(&mut socket).await?;
-            if said[0] == "OK" && said[1] == event["id"] {
-                let why = said[3].as_str().unwrap_or_default();
-                if said[2] != true && !why.starts_with("duplicate:") {
-                    return Ok(RelayResponse::Refused(why.to_owned()));
-                }
-                break;
-            }
+        if let refused @ RelayResponse::Refused(_) = offer(&self.relay, &event).await? {
+            return Ok(refused);
         }
         // On another connection, for what was stored: an `OK` alone is only said.
         match fetch(&self.relay, event["id"].as_str().unwrap_or("")).await? {
@@ -203,13 +196,39 @@ fn refusal(why: &str) -> Refusal {
     }
 }
 
+/// Publishes `event`, and returns the relay's word on it.
+async fn offer(relay: &HttpAddress, event: &Value) -> Result<RelayResponse, String> {
+    let mut socket = connect(relay).await?;
+    send(&mut socket, &json!(["EVENT", event])).await?;
+    loop {
+        let said = receive(&mut socket).await?;
+        // nostr-relay leaves the id out of a refusal.
+        if said[0] == "OK" && (said[1] == event["id"] || said[1] == "") {
+            let why = said[3].as_str().unwrap_or_default();
+            if said[2] == true || why.starts_with("duplicate:") {
+                return Ok(RelayResponse::Stored);
+            }
+            return Ok(RelayResponse::Refused(why.to_owned()));
+        }
+    }
+}
+
 /// Fetches the event `id` from a relay, without verifying it.
 pub(crate) async fn fetch(relay: &HttpAddress, id: &str) -> Result<Option<Value>, String> {
+    find(relay, json!({ "ids": [id] }), |event| event["id"] == id).await
+}
+
+/// Returns the first answer to `filter` that `is_wanted`, without verifying it.
+async fn find(
+    relay: &HttpAddress,
+    filter: Value,
+    is_wanted: impl Fn(&Value) -> bool,
+) -> Result<Option<Value>, String> {
     let mut socket = connect(relay).await?;
-    send(&mut socket, &json!(["REQ", "quorate", { "ids": [id] }])).await?;
+    send(&mut socket, &json!(["REQ", "quorate", filter])).await?;
     loop {
         let mut said = receive(&mut socket).await?;
-        if said[0] == "EVENT" && said[2]["id"] == id {
+        if said[0] == "EVENT" && is_wanted(&said[2]) {
             return Ok(Some(said[2].take()));
         }
         if said[0] == "EOSE" || said[0] == "CLOSED" {

@@ -27,7 +27,7 @@ use super::{Control, ControlConfig, is_pubkey};
 const FORGED: &str = "forged-event";
 const FLOOD: &str = "event-flood";
 
-/// The management API of one kind of relay.
+/// The access to the list of one kind of relay.
 pub(super) struct Api {
     pub(super) name: &'static str,
     pub(super) gaps: &'static [&'static str],
@@ -87,7 +87,7 @@ impl Relay {
     fn gaps(&self) -> Vec<&'static str> {
         let mut gaps = vec![
             "it bans publisher keys, not nodes",
-            "the agent cannot sign with the banned key, so it cannot check that the relay refuses it",
+            "the agent cannot sign with the banned key, so it cannot try a new event of it",
         ];
         if self.control.is_none() {
             gaps.push(
@@ -128,9 +128,9 @@ impl BanList for Relay {
     }
 
     async fn passage(&self, moment: Moment) -> Result<Passage, String> {
-        match &self.control {
-            Some(control) => control.passage(moment).await,
-            None => Ok(Passage::Unchecked),
+        match (self.list.passage(moment).await?, &self.control) {
+            (Passage::Unchecked, Some(control)) => control.passage(moment).await,
+            (seen, _) => Ok(seen),
         }
     }
 

@@ -2,6 +2,7 @@
 //! behave, traps included. Each fake says so in its first line.
 
 mod address_ban;
+mod deny_file;
 pub(crate) mod evidence;
 mod flag_adapter;
 mod flood;

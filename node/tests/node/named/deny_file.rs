@@ -1,0 +1,118 @@
+//! `nostr-file` on real files, beside a FAKE relay whose list the test sets, as a reload would.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use quorate_harness::nostr::{self, SharedRelay, publish};
+use quorate_member::host::GateConfig;
+use quorate_member::site::Site;
+use quorate_node::action::{Adapter, Permits};
+use quorate_node::adapters;
+
+use super::nostream::{public, target};
+use crate::common::action;
+use crate::common::adapter::{SOON, no_probes, order, prepare, tables, try_prepare};
+
+const FLOODER: u8 = 3;
+const SETTINGS: &str = "# Ours.\ninfo:\n  name: relay\nlimits:\n  event:\n    kind:\n      \
+                        blacklist: []\n    pubkey:\n      blacklist: [] # keys\n";
+
+struct Host {
+    adapter: Arc<dyn Adapter>,
+    file: PathBuf,
+    relay: SharedRelay,
+    folder: tempfile::TempDir,
+}
+
+/// Writes the file `name`, and starts a relay that has an event of the flooder.
+async fn host(name: &str, text: &str, more: &str) -> Host {
+    let (folder, relay) = (tempfile::tempdir().expect("a folder"), SharedRelay::default());
+    let (file, socket) = (folder.path().join(name), nostr::serve(Arc::clone(&relay)).await);
+    fs::write(&file, text).expect("written");
+    assert!(publish(&socket, FLOODER, "spam").await);
+    let site = Site {
+        cluster: &"demo".parse().expect("an id"),
+        member: &"n1".parse().expect("an id"),
+        file: &folder.path().join("agent.toml"),
+        probe: &no_probes(),
+        process: None,
+        verify: SOON,
+        gate: &GateConfig::default(),
+        data_dir: folder.path(),
+        execute: SOON * 12,
+        charter: None,
+        validator_keys: None,
+    };
+    let table = format!("[adapter.nostr-file]\nrelay = {socket:?}\nfile = {name:?}\n{more}");
+    let built = adapters::build(&site, &tables(&table), &Permits::default()).expect("adapters");
+    Host { adapter: built.of(Kind::BanPeer).expect("an adapter"), file, relay, folder }
+}
+
+impl Host {
+    fn text(&self) -> String {
+        fs::read_to_string(&self.file).expect("the file")
+    }
+}
+
+#[tokio::test]
+async fn a_ban_and_its_undo_change_only_their_entry_and_keep_the_inode() {
+    let (key, lines) = (public(FLOODER), format!("# Ours.\n{} # spam\n", public(4)));
+    for (name, before, banned) in [
+        ("settings.yaml", SETTINGS, SETTINGS.replace("[] #", &format!("[\"{key}\"] #"))),
+        ("deny.txt", lines.as_str(), format!("{lines}{key}\n")),
+    ] {
+        let host = host(name, before, "reload = ['sh', '-c', 'echo >> reloads']").await;
+        let inode = || fs::metadata(&host.file).expect("the file").ino();
+        let (first, adapter) = (inode(), &*host.adapter);
+        let ban = prepare(adapter, Kind::BanPeer, &target(FLOODER)).await;
+        assert_eq!(adapter.execute(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
+        assert_eq!((host.text(), inode()), (banned.clone(), first));
+        host.relay.lock().await.blocked.insert(key.clone());
+        assert_eq!(adapter.verify(&ban, SOON).await.effect, Effect::Effective);
+
+        fs::write(&host.file, banned + "# A later edit.\n").expect("written");
+        assert_eq!(adapter.rollback(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
+        assert_eq!((host.text(), inode()), (format!("{before}# A later edit.\n"), first));
+        assert_eq!(fs::read(host.folder.path().join("reloads")).expect("it ran"), b"\n\n");
+    }
+}
+
+#[tokio::test]
+async fn a_ban_that_the_relay_has_not_loaded_is_ineffective() {
+    let host = host("settings.yaml", SETTINGS, "").await;
+    let ban = prepare(&*host.adapter, Kind::BanPeer, &target(FLOODER)).await;
+    assert_eq!(host.adapter.execute(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
+    let verdict = host.adapter.verify(&ban, SOON).await;
+    assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
+    assert!(verdict.difference.contains("banned but still accepted"), "{verdict:?}");
+}
+
+#[tokio::test]
+async fn a_change_whose_reload_fails_is_taken_back() {
+    let host = host("settings.yaml", SETTINGS, "reload = ['false']").await;
+    let ban = prepare(&*host.adapter, Kind::BanPeer, &target(FLOODER)).await;
+    let executed = host.adapter.execute(&ban, &order(SOON * 12)).await;
+    assert!(executed.detail.contains("was taken back"), "{executed:?}");
+    assert_eq!(host.text(), SETTINGS);
+    assert_eq!(host.adapter.verify(&ban, SOON).await.effect, Effect::Ineffective);
+}
+
+#[tokio::test]
+async fn a_file_without_the_list_is_refused_before_any_write() {
+    for (name, more, advice) in [
+        ("settings.yaml", "key = 'limits.pubkey.blacklist'", "add an empty one, or correct `key`"),
+        ("settings", "", "line 2 is not a key"),
+    ] {
+        let host = host(name, SETTINGS, more).await;
+        let ban = action(Kind::BanPeer, &target(FLOODER));
+        let refused = try_prepare(&*host.adapter, &ban).await.expect_err(advice).to_string();
+        assert!(refused.contains(advice), "{refused}");
+        fs::remove_file(&host.file).expect("removed");
+        let refused = try_prepare(&*host.adapter, &ban).await.expect_err("no file").to_string();
+        assert!(refused.contains("it must exist") && !host.file.exists(), "{refused}");
+    }
+}
