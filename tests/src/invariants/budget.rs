@@ -289,6 +289,18 @@ impl Budget {
         {
             return vec![(format!("{cluster} view changes"), *limit)];
         }
+        // Independent servers ban clients at the rate of local actions, without a quiet time.
+        let says =
+            |scope: &str| self.charter.words("rule").any(|it| it == format!("{scope} quorum none"));
+        if proposal.word("kind") == "ban-peer"
+            && target.starts_with("pubkey:")
+            && (says(cluster) || says("*"))
+            && let Some(limit) = own("local")
+        {
+            let shared = (format!("{cluster} client bans"), Limit { quiet_ms: 0, ..*limit });
+            let of_key = own("target").map(|it| (format!("{cluster} target {target}"), *it));
+            return [shared].into_iter().chain(of_key).collect();
+        }
         // With parties, only other bans hold a ban back.
         if proposal.word("kind") == "ban-peer"
             && self.charter.has_parties()

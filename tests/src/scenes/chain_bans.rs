@@ -239,6 +239,26 @@ pub(super) fn undo(chance: Seed) -> Vec<String> {
     chain.into_violations()
 }
 
+/// Keys are banned in a row. The budget's checker objects if too many are.
+pub(super) fn clients(chance: Seed) -> Vec<String> {
+    let ban =
+        |chain: &mut Chain, key: u8| chain.carry_out(Kind::BanPeer, &format!("pubkey:{key}"), TTL);
+    let mut relays =
+        Chain::found(chance.clone(), "none", |charter| set_rule(charter, "ban-cap", "1"));
+    relays.observe(|_| Vec::new());
+    let banned = (0..8).filter(|key| ban(&mut relays, *key)).count();
+    relays.require(banned >= 3, "progress: one flooder's ban holds back the next");
+
+    let mut chain = Chain::found(chance, "majority", |charter| set_rule(charter, "ban-cap", "1"));
+    for key in 0..2 {
+        chain.observe(|_| Vec::new());
+        ban(&mut chain, key);
+    }
+    let bans = chain.counted_bans();
+    chain.require(bans == 1, "floor: the cap does not count keys that may be validators'");
+    [chain.into_violations(), relays.into_violations()].concat()
+}
+
 /// The observers abstain, and the class `local` needs four approvals. The checker of authority objects if
 /// too few operators decide.
 pub(super) fn operators(chance: Seed) -> Vec<String> {

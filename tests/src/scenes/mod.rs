@@ -154,6 +154,7 @@ pub const ALL: &[Scene] = &[
         "a ban is harmful while an executor is silent, and a rollback fails", chain_bans::harm),
     scene("ban-and-undo",
         "bans meet their cap, and view changes and unbans follow at once", chain_bans::undo),
+    scene("client-bans", "one key after another is banned, with and without a quorum", chain_bans::clients),
     scene("ban-expiry", "another action follows on a banned member before its ban expires", chain_bans::expiry),
     scene("operators-alone",
         "operators approve while the observers abstain", chain_bans::operators),

@@ -1,7 +1,9 @@
 //! The charter's limits: the rates, cooldowns and retry caps of an action, and the rules' values.
 
-use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, FAILOVER_LOSS_RULE, Limited};
-use quorate_attest::id::ClusterId;
+use quorate_attest::charter::{
+    BAN_CAP_FAULTS, BudgetLimit, Charter, FAILOVER_LOSS_RULE, Limited, QuorumKind,
+};
+use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::Scope;
@@ -18,6 +20,8 @@ use crate::message::budget_key::BudgetKey;
 const VIEW_CHANGES: &str = "kind:force-view-change";
 /// The same for bans, if the charter has parties.
 const BANS: &str = "kind:ban-peer";
+/// The same for bans of clients (rules version 5).
+const CLIENT_BANS: &str = "kind:ban-client";
 
 /// A key, its rate and its cooldown.
 pub(crate) struct LimitLine {
@@ -56,7 +60,7 @@ pub(super) fn own_key(charter: &Charter, proposal: &Proposal) -> Option<BudgetKe
         && !mutant::is("ban-holds-view-change");
     let target = if is_view_change {
         VIEW_CHANGES
-    } else if is_counted_apart(charter, proposal) {
+    } else if is_counted_apart(charter, proposal) && client_keys(charter, proposal).is_none() {
         BANS
     } else {
         return None;
@@ -71,11 +75,38 @@ pub(super) fn is_counted_apart(charter: &Charter, proposal: &Proposal) -> bool {
     proposal.kind == Kind::BanPeer && charter.has_parties() && !mutant::is("restarts-hold-a-ban")
 }
 
+/// Returns whether `target` is a client's key (rules version 5). Independent servers have no validator, so
+/// its ban takes no member and no vote away. In any other cluster a key may be a validator's (*floor*).
+pub(crate) fn is_client(charter: &Charter, cluster: &ClusterId, target: &Word) -> bool {
+    let has_no_quorum = charter.quorum_kind(cluster) == QuorumKind::Independent
+        || mutant::is("any-key-is-a-client");
+    has_no_quorum
+        && target.as_str().starts_with("pubkey:")
+        && charter.member_named(cluster, target).is_none()
+        && !mutant::is("one-flooder-shields-the-next")
+}
+
+/// Returns the keys of a client's ban. Keys cost nothing, so such bans come in series. They share one budget
+/// without a cooldown, and take no unit that a repair needs.
+fn client_keys(charter: &Charter, proposal: &Proposal) -> Option<Vec<BudgetKey>> {
+    let Proposal { cluster, kind, target, .. } = proposal;
+    if *kind != Kind::BanPeer || !is_client(charter, cluster, target) {
+        return None;
+    }
+    charter.budget(cluster, Limited::Class(Class::Local))?;
+    let shared = Some(CLIENT_BANS.parse().ok()?).filter(|_| !mutant::is("client-bans-are-free"));
+    let key = |target| BudgetKey::Target { cluster: cluster.clone(), target };
+    Some(shared.into_iter().chain([target.clone()]).map(key).collect())
+}
+
 /// Returns the keys of an action: global, class and target.
 ///
 /// Under version 2 an irreversible action, and an operator's change of membership, has only its
 /// class's key, so that neither automatic restarts nor another cluster can hold a recovery back.
 fn keys(charter: &Charter, proposal: &Proposal) -> Vec<BudgetKey> {
+    if let Some(keys) = client_keys(charter, proposal) {
+        return keys;
+    }
     let (cluster, class) = (&proposal.cluster, proposal.kind.class());
     let own = |class| BudgetKey::Class { cluster: Some(cluster.clone()), class };
     if charter.is_v2() {
@@ -127,6 +158,12 @@ pub(crate) fn limit_of(charter: &Charter, key: BudgetKey) -> Option<LimitLine> {
                 || target.as_str() == BANS && charter.has_parties() =>
         {
             charter.budget(cluster, Limited::Class(Class::Cluster))
+        }
+        BudgetKey::Target { cluster, target }
+            if target.as_str() == CLIENT_BANS && charter.is_v5() =>
+        {
+            let local = charter.budget(cluster, Limited::Class(Class::Local));
+            local.map(|limit| BudgetLimit { cooldown: Span::ZERO, ..limit })
         }
         BudgetKey::Target { cluster, .. } => charter.budget(cluster, Limited::Target),
     }?;

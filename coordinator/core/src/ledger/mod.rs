@@ -47,7 +47,7 @@ pub(crate) use bar::{Bars, Question, question};
 pub use cooldown::Cooldowns;
 pub use gcra::RateError;
 pub use limits::{NumberRefused, check_numbers};
-pub(crate) use limits::{parse_min_healthy, parse_storm};
+pub(crate) use limits::{is_client, parse_min_healthy, parse_storm};
 pub use outage::{Outage, Outages};
 pub use running::Running;
 
