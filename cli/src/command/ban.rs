@@ -16,7 +16,7 @@ use quorate_ops::guide::propose::propose;
 use quorate_ops::guide::vote::resume;
 use quorate_ops::session::Session;
 use quorate_proto::evidence::DEFAULT_BAN_TTL;
-use quorate_proto::pb::v1::{ActiveBan, ClusterReading, ProposalState};
+use quorate_proto::pb::v1::{ActiveBan, ClusterReading, ListChartersRequest, ProposalState};
 use serde::Serialize;
 
 use super::evidence;
@@ -40,7 +40,7 @@ The observers verify evidence and vote without operators. Without evidence, oper
 agents or another operator have proposed the ban, this approves that proposal. It is safe to
 interrupt and to repeat, and it prints the command that lifts the ban.")]
 pub(crate) struct BanArgs {
-    /// The member, or another target such as peer:192.0.2.7 [default: the one that the agents accuse]
+    /// The member, also an expelled one, or another target such as peer:192.0.2.7 [default: the one that the agents accuse]
     member: Option<String>,
     /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
@@ -139,7 +139,7 @@ async fn target(
     env: &Env,
 ) -> Result<String, Failure> {
     if let Some(typed) = &args.member {
-        return guide::target_of(typed, charter, cluster);
+        return target_of(typed, session, (charter, cluster)).await;
     }
     let reading = guide::reading(session, cluster).await?;
     let proposed = guide::find_all(session, cluster, Kind::BanPeer).await?;
@@ -159,7 +159,36 @@ async fn target(
         missing.extend(["--reason", "WHY"]);
     }
     let typed = args.guiding.ask(&why, "Which member is to be banned?", &missing)?;
-    guide::target_of(&typed, charter, cluster)
+    target_of(&typed, session, (charter, cluster)).await
+}
+
+/// Returns the target that `typed` names. A member of an earlier charter is now a peer like any other,
+/// whose address the agents still have under its name.
+async fn target_of(
+    typed: &str,
+    session: &Session,
+    (charter, cluster): (&Charter, &ClusterId),
+) -> Result<String, Failure> {
+    let unknown = match guide::target_of(typed, charter, cluster) {
+        Ok(target) => return Ok(target),
+        Err(unknown) => unknown,
+    };
+    let name = typed.strip_prefix("member:").unwrap_or(typed);
+    let mut request =
+        ListChartersRequest { consistency: session.consistency, ..Default::default() };
+    loop {
+        let page = Box::pin(session.client.list_charters(request.clone())).await?;
+        let clusters = page.charters.iter().flat_map(|charter| &charter.clusters);
+        let mut members =
+            clusters.filter(|it| it.name == cluster.as_str()).flat_map(|it| &it.members);
+        if members.any(|member| member == name) {
+            return Ok(format!("peer:{name}"));
+        }
+        if page.next_page_token.is_empty() {
+            return Err(unknown);
+        }
+        request.page_token = page.next_page_token;
+    }
 }
 
 fn reason(args: &BanArgs, reading: &ClusterReading, target: &str) -> Result<String, Failure> {

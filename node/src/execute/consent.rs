@@ -138,10 +138,11 @@ impl Executor {
             return true;
         }
         if let Some(check) = self.adapters.evidence() {
+            let place = (charter, &self.cluster);
+            let signer = self.adapters.agent().chain().borrow().signer(place, &ban.target);
             for digest in &ban.evidence {
                 let content = self.quorum.evidence(digest).await;
-                if check.verify(&ban.target, (digest, content.as_deref()), VERIFY_ONE).await.is_ok()
-                {
+                if check.verify(&signer, (digest, content.as_deref()), VERIFY_ONE).await.is_ok() {
                     return true;
                 }
             }

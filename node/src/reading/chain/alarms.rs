@@ -9,6 +9,8 @@ use quorate_member::primitive::chain::{OtherState, ValidatorName};
 
 use super::ChainSight;
 
+/// The blocks by which a node may trail, because nodes are not asked at one instant.
+const LAG_MAX: u64 = 2;
 /// The next step for a validator outside the charter. For a member, the coordinators add their own.
 const TELL_OPERATOR: &str = "ask its operator to find and stop the second signer";
 
@@ -20,7 +22,7 @@ impl ChainSight {
             reading.problem = Some(format!("{}; {}", trouble.detail, trouble.cure));
             reading.trouble = Some(Box::new(trouble));
         }
-        if reading.participating == Some(true) && self.may_be_behind() {
+        if reading.participating == Some(true) && self.may_be_behind(reading.position) {
             reading.participating = None;
         }
         // A node that lags knows nothing about the newest block.
@@ -39,10 +41,15 @@ impl ChainSight {
 
     /// Returns whether the others may have gone on unseen. A node that is cut off is level with the last
     /// heights that its agent has heard.
-    fn may_be_behind(&self) -> bool {
-        let Some(others) = &self.others else {
+    fn may_be_behind(&self, position: Option<u64>) -> bool {
+        let Some(others) = self.others.as_ref().filter(|_| !self.are_others_old) else {
             return self.state.as_ref().is_some_and(|it| it.age > it.block_time.saturating_mul(2));
         };
+        // Their heights may have come after the adapter compared its own with the old ones.
+        if others.height.zip(position).is_some_and(|(best, own)| best.saturating_sub(own) > LAG_MAX)
+        {
+            return true;
+        }
         let heard = others.members.values().filter(|it| it.state != OtherState::Silent).count();
         !others.members.is_empty() && heard <= others.members.len() / 3
     }
@@ -92,8 +99,9 @@ fn conflict_alarm(
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::time::Duration;
 
-    use quorate_member::primitive::chain::{Conflict, Other, Others};
+    use quorate_member::primitive::chain::{ChainState, Conflict, Other, Others};
 
     use super::*;
 
@@ -110,6 +118,33 @@ mod tests {
             let mut reading = Reading { participating: Some(true), ..Reading::at(Some(7)) };
             ChainSight { others, ..ChainSight::default() }.add_faults(&mut reading);
             assert_eq!(reading.participating, wanted, "{states:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_was_cut_off_is_not_confirmed_before_it_has_caught_up() {
+        for (are_others_old, best, age, wanted) in [
+            (false, 9, 5, Some(true)),
+            (false, 23, 0, None),
+            (true, 7, 5, None),
+            (true, 7, 1, Some(true)),
+        ] {
+            let state = ChainState {
+                height: 7,
+                age: Duration::from_secs(age),
+                block_time: Duration::from_secs(1),
+                overdue_at: None,
+                validators: Vec::new(),
+                votes_show_within: 2,
+                peers: Vec::new(),
+                peer_minimum: None,
+            };
+            let others = Some(Arc::new(Others { height: Some(best), ..Others::default() }));
+            let state = Some(Arc::new(state));
+            let mut reading = Reading { participating: Some(true), ..Reading::at(Some(7)) };
+            ChainSight { state, others, are_others_old, ..ChainSight::default() }
+                .add_faults(&mut reading);
+            assert_eq!(reading.participating, wanted, "{are_others_old} {best} {age}");
         }
     }
 

@@ -45,6 +45,8 @@ pub(crate) struct ChainSight {
     pub(crate) conflicts: Arc<Vec<Conflict>>,
     /// The other members, unless the coordinators do not list their readings.
     pub(crate) others: Option<Arc<Others>>,
+    /// Whether the last attempt to renew them has failed.
+    are_others_old: bool,
     /// The history that most of them share, if the liars alone cannot have named it; several in a tie.
     networks: Vec<Word>,
     pub(crate) digests: Arc<Vec<StateDigest>>,

@@ -34,13 +34,18 @@ pub(super) async fn follow(tell: Tell<'_>, readings: &Readings, sight: &watch::S
         tick.tick().await;
         let (others, networks) = fetch(readings).await.unzip();
         let others = others.map(Arc::new);
+        let are_old = others.is_none();
         if others.is_some() {
             listed = Instant::now();
         } else if listed.elapsed() < KEPT {
+            sight.send_modify(|it| it.are_others_old = true);
             continue;
         }
         tell(others.clone().unwrap_or_default());
-        sight.send_modify(|it| (it.others, it.networks) = (others, networks.unwrap_or_default()));
+        sight.send_modify(|it| {
+            (it.others, it.are_others_old) = (others, are_old);
+            it.networks = networks.unwrap_or_default();
+        });
     }
 }
 
@@ -171,6 +176,29 @@ impl MemberWatch {
 }
 
 impl ChainSight {
+    /// Returns the validator that `target` names as `peer:ID`, if the chain has it and the charter does not.
+    fn expelled(
+        &self,
+        (charter, cluster): (&Charter, &ClusterId),
+        target: &Word,
+    ) -> Option<MemberId> {
+        let name: MemberId = target.as_str().strip_prefix("peer:")?.parse().ok()?;
+        self.state.as_ref()?.validator(&name)?;
+        charter.member(cluster, &name).is_none().then_some(name)
+    }
+
+    /// Returns `target` as `[evidence]` knows it, where an expelled validator is still a member.
+    pub(crate) fn signer(&self, place: (&Charter, &ClusterId), target: &Word) -> Word {
+        let former =
+            self.expelled(place, target).and_then(|it| format!("member:{it}").parse().ok());
+        former.unwrap_or_else(|| target.clone())
+    }
+
+    /// Returns the member or the expelled validator that a ban of `target` cuts off.
+    pub(crate) fn banned(&self, place: (&Charter, &ClusterId), target: &Word) -> Option<MemberId> {
+        place.0.member_named(place.1, target).or_else(|| self.expelled(place, target))
+    }
+
     /// Returns whether the agent of `member` has ever read a block from it.
     pub(crate) fn has_had_blocks(&self, member: &MemberId) -> bool {
         let other = self.others.as_ref().and_then(|it| it.members.get(member));

@@ -27,7 +27,8 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Parses `member:ID` or `peer:ADDRESS`. As in the floor rules, `peer:ID` is that member.
+    /// Parses `member:ID` or `peer:ADDRESS`. As in the floor rules, `peer:ID` is that member. It also names
+    /// one that has left the charter.
     pub(super) fn new(rules: &AddressRules, peers: &Peers, target: &Word) -> Result<Self, String> {
         let mut others = rules.members.clone();
         for (member, endpoints) in &mut others {
@@ -39,6 +40,10 @@ impl Peer {
         }
         let (prefix, name) = target.as_str().split_once(':').unwrap_or_default();
         let known = name.parse::<MemberId>().ok().and_then(|id| others.remove_entry(&id));
+        // The table still has an expelled member, which no floor counts and no `member:` can name.
+        if let Some(listed) = peers.agent.addresses(&peers.cluster) {
+            others.retain(|member, _| listed.contains_key(member));
+        }
         let (member, endpoints) = match (prefix, known) {
             ("member" | "peer", Some((member, _))) if member == rules.own => {
                 return Err("it is this agent's own member; choose the other agents".into());

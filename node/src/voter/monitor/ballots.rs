@@ -211,6 +211,12 @@ impl Monitor {
         let case =
             self.adapters.evidence().zip(offences.clone()).map(|(check, offences)| BanCase {
                 proposal: proposal.clone(),
+                signer: self
+                    .adapters
+                    .agent()
+                    .chain()
+                    .borrow()
+                    .signer((offences.history.charter(), &self.cluster), &proposal.target),
                 check: Arc::clone(check),
                 quorum: Arc::clone(&self.quorum),
                 offences,

@@ -82,8 +82,8 @@ impl Monitor {
         // A banned peer stays in the node's list until its connection times out.
         let bans = view.bans().in_force(&self.cluster, self.clock.now());
         let banned: Vec<&Word> = bans.into_iter().map(|ban| &ban.action.target).collect();
-        let members: BTreeSet<MemberId> =
-            banned.iter().filter_map(|it| charter.member_named(&self.cluster, it)).collect();
+        let named = |it: &&Word| agent.chain().borrow().banned((charter, &self.cluster), it);
+        let members: BTreeSet<MemberId> = banned.iter().filter_map(named).collect();
         let is_banned = |peer: &Peer| {
             let address = format!("peer:{}", peer.address.to_canonical());
             peer.member.as_ref().is_some_and(|member| members.contains(member))

@@ -20,13 +20,14 @@ pub(super) struct LagCheck {
 }
 
 impl Monitor {
-    /// Returns the check, if `proposal` bans a member of a chain.
+    /// Returns the check, if `proposal` bans a member or an expelled validator of a chain.
     pub(super) fn lag_check(&self, proposal: &Proposal) -> Option<Box<LagCheck>> {
         if proposal.kind != Kind::BanPeer || self.adapters.chain().is_none() {
             return None;
         }
         let history = self.view.borrow().history()?.clone();
-        let target = history.charter().member_named(&self.cluster, &proposal.target)?;
+        let place = (history.charter(), &self.cluster);
+        let target = self.adapters.agent().chain().borrow().banned(place, &proposal.target)?;
         let (adapters, readings) = (self.adapters.clone(), self.readings());
         Some(Box::new(LagCheck { adapters, readings, history, target }))
     }
@@ -41,13 +42,15 @@ impl LagCheck {
         }
         let (charter, cluster) = (history.charter(), &readings.cluster);
         let validators = Vec::from_iter(charter.quorum_members(cluster).map(|it| &it.member));
-        if !validators.contains(&target) {
+        let is_expelled = charter.member(cluster, target).is_none();
+        if !validators.contains(&target) && !is_expelled {
             return Ok(());
         }
         let state = adapters.agent().chain().borrow().state.clone();
         let stops = |behind: &[MemberId]| {
             let works = |member: &MemberId| !behind.contains(member);
-            !behind.is_empty() && is_needed((charter, cluster), state.as_deref(), target, works)
+            !behind.is_empty()
+                && (is_expelled || is_needed((charter, cluster), state.as_deref(), target, works))
         };
         let lag = readings.behind_newest_block((target, &validators), stops).await?;
         let Some((height, behind)) = lag else { return Ok(()) };

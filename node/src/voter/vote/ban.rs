@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::history::History;
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
 use quorate_member::primitive::Action;
@@ -51,6 +51,8 @@ impl OffenceFile {
 #[derive(Debug)]
 pub(crate) struct BanCase {
     pub(crate) proposal: Proposal,
+    /// The target, as `check` knows it.
+    pub(crate) signer: Word,
     pub(crate) check: Arc<EvidenceCheck>,
     pub(crate) quorum: Arc<dyn Quorum>,
     pub(crate) offences: OffenceFile,
@@ -60,7 +62,7 @@ impl BanCase {
     /// Returns an offence that the proposal's evidence proves and that has led to no ban, or the reason
     /// why the last piece of evidence does not count.
     pub(crate) async fn offence(&self) -> Result<Offence, String> {
-        let Self { proposal, check, quorum, offences } = self;
+        let Self { proposal, signer, check, quorum, offences } = self;
         let Proposal { cluster, target, .. } = proposal;
         let proposer = offences.history.charter().agent(&proposal.proposer);
         let proposer = proposer.map(|line| line.member.clone());
@@ -72,7 +74,7 @@ impl BanCase {
         for digest in &proposal.evidence {
             let content = quorum.evidence(digest).await;
             let judged = async {
-                let offence = check.verify(target, (digest, content.as_deref()), VERIFY).await?;
+                let offence = check.verify(signer, (digest, content.as_deref()), VERIFY).await?;
                 offences.check((cluster, target, offence.id.as_str()), Some(proposal.id())).await?;
                 Ok::<Offence, String>(offence)
             };

@@ -27,3 +27,9 @@ fn parties_found_a_deployment_and_one_joins_one_leaves_and_the_leader_is_expelle
 fn two_of_four_parties_ban_nobody_and_the_accused_cannot_veto_the_ban_of_three() {
     run("votes");
 }
+
+#[test]
+#[ignore = "needs neo-go, nft, ip, script and root; about 1 min"]
+fn an_expelled_validator_is_banned_by_its_name_and_its_owner_is_told() {
+    run("expelled");
+}

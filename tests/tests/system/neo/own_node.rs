@@ -2,11 +2,13 @@
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use quorate_harness::neo::Options;
+use quorate_harness::poll;
 use quorate_harness::process::write_executable;
 use quorate_tests::{binary, wall_clock};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 
 use super::chain::{Chain, OFFENDER};
 
@@ -129,6 +131,58 @@ fn the_disk_of_the_database_is_watched_without_a_gate() {
     std::fs::write(volume.0.join("filler"), vec![1; 2 << 20]).expect_err("a full disk");
     chain.until_printed(&["status"], "disk-full");
     chain.until_printed(&["doctor"], "the disk is full");
+}
+
+fn is_green(chain: &Chain) -> bool {
+    chain.guarded.deployment.quorate(&["status", "--check"]).status.success()
+}
+
+#[test]
+#[ignore = "needs neo-go; about 1 min"]
+fn a_node_that_saves_nothing_or_has_a_corrupt_manifest_is_named() {
+    let mut chain = without_automation();
+    let pid = i32::try_from(chain.guarded.network.pid(1)).ok().and_then(Pid::from_raw);
+    // Every write to a file fails, as on a full disk.
+    let full = Rlimit { current: Some(1), maximum: None };
+    let usual = prlimit(pid, Resource::Fsize, full).expect("a running node");
+    chain.until_printed(&["status"], "not-saving");
+    prlimit(pid, Resource::Fsize, usual).expect("a running node");
+    chain.guarded.network.wait_for_blocks(12);
+    assert!(!is_green(&chain), "it saves nothing until it restarts");
+    chain.guarded.restart_node(1);
+    chain.until_printed(&["status"], SERVING);
+
+    chain.guarded.network.kill(1);
+    let node = chain.guarded.network.validator(1);
+    let database = node.config.with_extension("db");
+    let manifest = std::fs::read_to_string(database.join("CURRENT")).expect("its name");
+    std::fs::write(database.join(manifest.trim()), "garbage").expect("written");
+    let mut start = Command::new("neo-go");
+    start.args(["node", "--config-file"]).arg(&node.config).current_dir(&database);
+    assert!(!start.output().expect("neo-go").status.success());
+    let status = chain.until_printed(&["status"], "move it aside");
+    assert!(!status.contains("its data is gone"), "{status}");
+}
+
+#[test]
+#[ignore = "needs root, neo-go and nft; about 1 min"]
+fn a_node_whose_network_returns_works_only_once_it_has_caught_up() {
+    let chain = Chain::start(Options { namespaces: true, ..Options::default() });
+    chain.until_printed(&["status"], SERVING);
+    let network = &chain.guarded.network;
+    let nft = |rules: &str| {
+        let words = [network.on(3), vec!["nft".to_owned(), rules.to_owned()]].concat();
+        assert!(Command::new(&words[0]).args(&words[1..]).status().expect("nft").success());
+    };
+    let height = |at| chain.until("a height", || network.height_of(at));
+    let cut_at = height(0);
+    nft("table inet cut { chain in { type filter hook input priority 0; iif != lo drop; }; }");
+    chain.until("blocks without n4", || (height(0) > cut_at + 12).then_some(()));
+    chain.until("n4 is missed", || (!is_green(&chain)).then_some(()));
+    let missed = height(0);
+    nft("delete table inet cut");
+    let green = poll(Duration::from_secs(120), || is_green(&chain).then(|| network.height_of(3)));
+    assert!(green.flatten().is_some_and(|height| height + 2 >= missed), "{green:?} of {missed}");
 }
 
 /// A file system of 1 MiB, until it is dropped.

@@ -78,7 +78,8 @@ impl Executor {
 
     fn banned_member(&self, order: &VerifiedDecision) -> Option<MemberId> {
         let view = self.view.borrow().clone();
-        view.history()?.charter().member_named(&self.cluster, &order.action.target)
+        let place = (view.history()?.charter(), &self.cluster);
+        self.adapters.agent().chain().borrow().banned(place, &order.action.target)
     }
 
     async fn chain_state(&self, chain: &dyn Chain) -> Option<ChainState> {

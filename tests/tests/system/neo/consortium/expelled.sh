@@ -1,0 +1,25 @@
+# shellcheck shell=bash
+# The fourth party is expelled while its validator and its daemons run on. The others ban it by its name.
+
+blocks_n4() { ip netns exec "org$1" nft list set inet quorate banned4 | grep -F 10.0.0.4; }
+# Runs the page's command as party $1, with the remaining arguments.
+ban() { step 'Expel a party' 'quorate ban' "s|\$| --client-config org$1/operator/config.toml --confirm ${*:2}|"; }
+
+step 'Expel a party' 'join draft|charter sign'
+step 'Expel a party' 'charter amend' 's/$/ --timeout 1m/'
+eventually voters 1 2 3
+eventually refused 'your party has been removed' by 4 status
+! has declare-dead || exit 1
+eventually healthy 3
+
+refused 'has no member "n9"' quorate ban n9 --reason 'a typo' --confirm
+eventually ban 1 --no-wait
+ban 2 --no-wait
+ban 3 > followed 2>&1
+cat followed
+! grep RULE_REFUSED followed || exit 1
+ends 1 EFFECTIVE
+for n in 1 2 3; do blocks_n4 "$n"; done
+holds '[.decisions[] | .kind + " " + .target] == ["ban-peer peer:n4"]' decision list
+says 'unban-peer peer:n4' quorate ban n4
+echo passed
