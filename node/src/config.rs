@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::run;
 use quorate_member::host::{GateConfig, ProcessConfig, Supervisor};
 pub use quorate_member::probe::ProbeConfig;
 use quorate_member::probe::{Fence, ProbeAddressInvalid};
@@ -134,8 +135,8 @@ pub enum Automation {
 #[serde(deny_unknown_fields)]
 struct File {
     name: String,
-    cluster: String,
-    member: String,
+    cluster: Option<String>,
+    member: Option<String>,
     data_dir: PathBuf,
     charter: PathBuf,
     vote_key: PathBuf,
@@ -321,10 +322,11 @@ impl Config {
         let evidence = evidence
             .transpose()
             .map_err(|source| ConfigError::Access { table: "evidence".to_owned(), source })?;
+        let name: KeyName = named("name", &file.name)?;
         let mut config = Self {
-            name: named("name", &file.name)?,
-            cluster: named("cluster", &file.cluster)?,
-            member: named("member", &file.member)?,
+            cluster: named("cluster", file.cluster.as_deref().unwrap_or(run::HOSTS))?,
+            member: named("member", file.member.as_deref().unwrap_or(run::host_of(&name)))?,
+            name,
             data_dir,
             evidence: evidence.map(Arc::new),
             charter: base.join(file.charter),

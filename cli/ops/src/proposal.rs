@@ -4,7 +4,7 @@ pub mod ballot;
 mod build;
 pub mod bundle;
 pub mod declare;
-pub(crate) mod executors;
+pub mod executors;
 pub mod former;
 pub(crate) mod last_known;
 pub(crate) mod overrides;

@@ -8,7 +8,7 @@ use crate::output::wrap;
 const GROUPS: [(&str, &str); 4] = [
     (
         "In an incident",
-        "status declare-dead ban view-change vote proposal draft restart action override \
+        "status declare-dead ban view-change run vote proposal draft restart action override \
          automation permit hosts",
     ),
     ("Inspect", "doctor board decision incident evidence budget log playbook help"),

@@ -39,6 +39,7 @@ mod recover;
 mod recover_declaration;
 mod recover_settlement;
 mod restore;
+mod run;
 mod status;
 mod system;
 mod tls;
@@ -87,6 +88,8 @@ pub(crate) enum Command {
     Ban(ban::BanArgs),
     /// Force a view change on a stalled chain: propose, approve and follow the decision
     ViewChange(view_change::ViewChangeArgs),
+    /// Run a named action on the hosts: propose, approve and follow the decision
+    Run(run::RunArgs),
     /// Create, inspect, withdraw and veto proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
@@ -194,6 +197,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Hosts(verb) => block_on(hosts::run(verb, &env)),
         Command::Ban(args) => block_on(ban::run(args, &env)),
         Command::ViewChange(args) => block_on(view_change::run(args, &env)),
+        Command::Run(args) => block_on(run::run(args, &env)),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),

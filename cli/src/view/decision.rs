@@ -79,7 +79,8 @@ impl View for Decision {
             "no".to_owned()
         };
         let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
-        let effective = self.executions.iter().filter(|one| one.effect == "effective");
+        let is_run = self.kind == quorate_attest::remediation::Kind::Run.as_str();
+        let effective = self.executions.iter().filter(|one| one.effect == "effective" && !is_run);
         let notes = effective.map(|one| one.detail.as_str()).filter(|notes| !notes.is_empty());
         let facts = [
             ("decision", format!("{}/{}", self.cluster, self.number)),
@@ -104,6 +105,13 @@ impl View for Decision {
         if !self.executions.is_empty() {
             let rows = self.executions.iter().map(|one| execution(paper, one)).collect();
             paper.table(&["executor", "report", "journal", "started", "finished"], rows);
+        }
+        // The cause has what the hosts without a success have said.
+        let succeeded = self.executions.iter().filter(|one| {
+            one.effect == "effective" || one.effect == "unmeasured" && one.answer == "applied"
+        });
+        for one in succeeded.filter(|one| is_run && !one.detail.is_empty()) {
+            paper.line(format_args!("{}: {}", last(&one.agent), one.detail));
         }
     }
 }

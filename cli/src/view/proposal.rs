@@ -1,5 +1,8 @@
 //! Views of proposals, dry runs and votes.
 
+use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
+use quorate_attest::run::Run;
 use quorate_proto::pb::v1::{
     ActionClass, Assessment, Budget, GetProposalResponse, ListProposalsResponse,
     OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitEvidenceResponse,
@@ -61,6 +64,14 @@ pub(crate) fn obstacle(refusal: &Refusal) -> String {
     }
 }
 
+/// Returns the action, values and hosts of a `run` as its voters should read them.
+fn facts_of_run(proposal: &Proposal, params: &[String]) -> Option<Vec<(&'static str, String)>> {
+    let params: Vec<Param> = params.iter().map(|line| line.parse().ok()).collect::<Option<_>>()?;
+    let run = Run::read(&proposal.target.parse().ok()?, &params).ok();
+    let run = run.filter(|_| proposal.kind == Kind::Run.as_str())?;
+    Some(run.describe(proposal.executors.iter().map(|agent| last(agent))))
+}
+
 fn draw(paper: &mut Paper, proposal: &Proposal) {
     let params: Vec<String> = proposal
         .params
@@ -72,7 +83,7 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
         token => format!("{token} ({}/{})", proposal.cluster, proposal.decision_number),
     };
     let class = word!(ActionClass, proposal.class, "ACTION_CLASS_");
-    let facts = [
+    let mut facts = vec![
         ("proposal", proposal.id.clone()),
         ("state", state(paper, proposal.state)),
         ("cause", proposal.end_detail.clone()),
@@ -92,6 +103,11 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
         ("token", token),
         ("leaf", proposal.leaf_index.map(|index| index.to_string()).unwrap_or_default()),
     ];
+    if let Some(of_run) = facts_of_run(proposal, &params) {
+        facts.retain(|(label, _)| !["act", "class", "executors", "params", "plan"].contains(label));
+        let at = facts.iter().position(|(label, _)| *label == "incident").unwrap_or_default();
+        facts.splice(at..at, of_run);
+    }
     paper.facts_with_prose(&facts, "reason");
     if let Some(tally) = &proposal.tally {
         tally_lines(paper, tally);
@@ -153,19 +169,25 @@ fn budget_line(paper: &Paper, budget: &Budget) -> String {
     text
 }
 
-fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined: bool) {
+fn draw_assessment(
+    paper: &mut Paper,
+    assessment: &Assessment,
+    would_be_declined: bool,
+    is_run: bool,
+) {
     paper.heading("Impact");
     if let Some(tally) = &assessment.tally {
         tally_lines(paper, tally);
     }
     let budgets: Vec<String> =
         assessment.budgets.iter().map(|budget| budget_line(paper, budget)).collect();
+    let answering = format!("{} of {} members", assessment.answering, assessment.members);
     paper.facts(&[
         ("next token", assessment.next_token.clone()),
         ("would fence", assessment.fenced.join(" ")),
-        ("answering", format!("{} of {} members", assessment.answering, assessment.members)),
+        ("answering", if is_run { String::new() } else { answering }),
         ("veto until", at(paper, assessment.veto_until.as_ref())),
-        ("budgets", budgets.join("; ")),
+        ("budgets", if is_run { String::new() } else { budgets.join("; ") }),
     ]);
     if assessment.blocks.is_empty() && would_be_declined {
         paper.toned(Tone::Warn, "● it could be decided, but its preflight fails now");
@@ -187,7 +209,10 @@ impl View for OpenProposalResponse {
         }
         if let Some(assessment) = &self.assessment {
             let mut preflights = self.proposal.iter().flat_map(|proposal| &proposal.preflights);
-            draw_assessment(paper, assessment, preflights.any(|preflight| !preflight.passed));
+            // A run that lacks ready hosts says so among its blocks.
+            let is_run = self.proposal.as_ref().is_some_and(|it| it.kind == Kind::Run.as_str());
+            let would_be_declined = !is_run && preflights.any(|preflight| !preflight.passed);
+            draw_assessment(paper, assessment, would_be_declined, is_run);
         }
     }
 }

@@ -4,6 +4,7 @@ use quorate_attest::agent_statement::Observe;
 use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
+use quorate_attest::remediation::Kind;
 
 use crate::evaluate;
 use crate::evaluate::cancel::{self, Cancellable};
@@ -179,7 +180,9 @@ impl Machine {
     /// silent. The leader replicates repeated observations meanwhile.
     #[must_use]
     pub fn awaits_claim(&self, cluster: &ClusterId) -> bool {
-        cancel::is_unclaimed(&self.state, cluster)
+        // A run can be released later, so its hosts must not look silent by then.
+        let slot = self.state.ledger.as_ref().and_then(|ledger| ledger.slot(cluster));
+        cancel::is_unclaimed(&self.state, cluster) || slot.is_some_and(|it| it.kind == Kind::Run)
     }
 
     /// Encodes the state, starting with a format byte.

@@ -74,8 +74,8 @@ enum Message {
     Veto(Signed<Veto>),
     /// A verified observation.
     Observe(Signed<Observe>),
-    /// A claim on this proposal that is about to be confirmed to an agent.
-    Claim(ClusterId, ProposalId, oneshot::Sender<()>),
+    /// The agents whose claims on this proposal are about to be confirmed.
+    Claim(ClusterId, ProposalId, Vec<quorate_attest::id::KeyName>, oneshot::Sender<()>),
     /// Every line known for a size; 0 is the newest certified head.
     HeadAt(u64, oneshot::Sender<Option<CosignedHead>>),
     /// The largest head that a coordinator has cosigned.
@@ -169,9 +169,14 @@ impl SignerHandle {
         self.send(Message::Observe(observe)).await;
     }
 
-    /// Records a claim, so that no cancellation of its proposal is cosigned after this returns.
-    pub(crate) async fn hold_claim(&self, cluster: ClusterId, proposal: ProposalId) {
-        self.ask(|answer| Message::Claim(cluster, proposal, answer)).await;
+    /// Records claims, so that no cancellation of `proposal` for their agents is cosigned after this returns.
+    pub(crate) async fn hold_claim(
+        &self,
+        cluster: ClusterId,
+        proposal: ProposalId,
+        agents: Vec<quorate_attest::id::KeyName>,
+    ) {
+        self.ask(|answer| Message::Claim(cluster, proposal, agents, answer)).await;
     }
 
     /// Submits a cosigned head, whose signatures are then verified.

@@ -352,8 +352,8 @@ impl Task {
                 let charter = history.map_or(&self.charter, |history| history.charter());
                 self.held.observe(observe, charter);
             }
-            Message::Claim(cluster, proposal, answer) => {
-                self.claims.insert(cluster, proposal);
+            Message::Claim(cluster, proposal, agents, answer) => {
+                self.claims.insert(cluster, proposal, agents);
                 let _gone = answer.send(());
             }
             // A caller that went away needs no answer.

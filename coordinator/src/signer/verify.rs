@@ -297,7 +297,8 @@ fn cancel_by(ledger: &Ledger, index: u64, leaf: &Leaf) -> Option<Cancellation> {
     let Leaf::Void(void) = leaf else { return None };
     let slot = void.cancelled().and(ledger.slot(&void.cluster))?;
     let (decision, proposal) = (slot.leaf.get(), slot.proposal);
-    Some(Cancellation { index, decision, cluster: void.cluster.clone(), proposal })
+    let agents = if void.is_release() { &slot.awaited } else { &slot.executors }.clone();
+    Some(Cancellation { index, decision, cluster: void.cluster.clone(), proposal, agents })
 }
 
 /// A leaf that no correct leader can have produced.

@@ -13,6 +13,8 @@ use quorate_attest::{
     id::{ClusterId, KeyName, ProposalId},
     log_time::{LogTime, Span},
     preflight,
+    remediation::Kind,
+    vote::VoteChoice,
 };
 use quorate_core::Machine;
 use tokio::{
@@ -116,7 +118,7 @@ impl Activity {
             clusters.extend(drilling.iter().cloned());
             self.publish(clusters);
             let executors = handle.machine(preflighting).unwrap_or_default();
-            for (_, agent) in executors.difference(&woken) {
+            for (_, _, agent) in executors.difference(&woken) {
                 self.wake(agent);
             }
             woken = executors;
@@ -163,14 +165,17 @@ fn deciding(machine: &Machine) -> BTreeSet<ClusterId> {
     names.filter(|name| ledger.slot(name).is_some()).chain(open).cloned().collect()
 }
 
-/// Returns each open proposal that needs a preflight, with each of its executors.
-fn preflighting(machine: &Machine) -> BTreeSet<(ProposalId, KeyName)> {
+/// Returns each open proposal that needs a preflight, with each of its executors. For a run it has the
+/// number of approvals too, because a host may be ready as soon as its own operator has voted.
+fn preflighting(machine: &Machine) -> BTreeSet<(ProposalId, usize, KeyName)> {
     let mut executors = BTreeSet::new();
     let Some(ledger) = machine.state().ledger() else { return executors };
     for open in machine.state().open().values() {
         let proposal = open.proposal();
         if preflight::is_required(ledger.charter(), proposal) {
-            executors.extend(proposal.executor.iter().map(|agent| (open.id(), agent.clone())));
+            let note = (proposal.kind == Kind::Run).then(|| open.note(VoteChoice::Approve));
+            let votes = note.flatten().map_or(0, |note| note.lines.len());
+            executors.extend(proposal.executor.iter().map(|it| (open.id(), votes, it.clone())));
         }
     }
     executors

@@ -20,7 +20,6 @@ use quorate_attest::{
     position::Position,
     preflight::Preflight,
     proposal::Proposal,
-    remediation::Kind,
     signed::Signed,
 };
 use quorate_core::{Body, Machine};
@@ -60,8 +59,8 @@ struct CheckIn {
     position: Option<(Signed<Position>, Instant)>,
     /// A decision number, and the agent's description of its work on it.
     progress: Option<(u64, String)>,
-    /// The kinds that the agent can execute, if it has said so on a stream that is still open.
-    kinds: Option<BTreeSet<Kind>>,
+    /// The kinds and actions that the agent can execute, if it has said so on a stream that is still open.
+    kinds: Option<BTreeSet<String>>,
 }
 
 impl CheckIn {
@@ -207,8 +206,8 @@ impl Presence {
         });
     }
 
-    /// Records the kinds that `agent` can execute, or that they are unknown.
-    pub(crate) fn set_kinds(&self, agent: &KeyName, kinds: Option<BTreeSet<Kind>>) {
+    /// Records the kinds and actions that `agent` can execute, or that they are unknown.
+    pub(crate) fn set_kinds(&self, agent: &KeyName, kinds: Option<BTreeSet<String>>) {
         self.memory.send_modify(|memory| {
             if let Some(last) = memory.agents.get_mut(agent) {
                 last.kinds = kinds;
@@ -216,11 +215,11 @@ impl Presence {
         });
     }
 
-    /// Returns whether `agent` is live and has said that it cannot execute `kind`.
-    pub(crate) fn cannot_execute(&self, agent: &KeyName, kind: Kind) -> bool {
+    /// Returns whether `agent` is live and has said that it cannot execute a kind, or an action's target.
+    pub(crate) fn cannot_execute(&self, agent: &KeyName, kind: &str) -> bool {
         let memory = self.memory.borrow();
         let live = memory.agents.get(agent).filter(|last| last.is_live());
-        live.and_then(|last| last.kinds.as_ref()).is_some_and(|kinds| !kinds.contains(&kind))
+        live.and_then(|last| last.kinds.as_ref()).is_some_and(|kinds| !kinds.contains(kind))
     }
 
     /// Returns an agent's liveness and the time of its last check-in.

@@ -1,11 +1,14 @@
 //! Runs a configured command, such as `enable = ["redis-cli", "client", "pause", "60000"]`.
 //!
 //! No shell is involved. The voted action reaches the command through its environment:
-//! `QUORATE_KIND`, `QUORATE_TARGET`, and `QUORATE_PARAM_NAME` for each parameter.
+//! `QUORATE_KIND`, `QUORATE_TARGET`, and `QUORATE_PARAM_NAME` for each parameter, or for each value of
+//! a `run`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_attest::remediation::Kind;
+use quorate_attest::run::Run;
 use serde::{Deserialize, Serialize};
 
 use crate::host::program::{CallFailed, Output, Program, QUOTED_CHARS_MAX, Stdout};
@@ -44,10 +47,19 @@ impl Program {
     /// Returns a copy that has `action` in its environment.
     pub fn about(&self, action: &Action) -> Self {
         let base = self.env("QUORATE_KIND", action.kind).env("QUORATE_TARGET", &action.target);
-        action.params.iter().fold(base, |command, param| {
-            let name = param.key.as_str().to_ascii_uppercase().replace(['-', '.'], "_");
-            command.env(&format!("QUORATE_PARAM_{name}"), &param.value)
-        })
+        let set = |command: Self, key: &str, value: &str| {
+            let name = key.to_ascii_uppercase().replace(['-', '.'], "_");
+            command.env(&format!("QUORATE_PARAM_{name}"), value)
+        };
+        match Run::read(&action.target, &action.params) {
+            Ok(run) if action.kind == Kind::Run => {
+                let base = base.env("QUORATE_ACTION", &run.name);
+                run.values.iter().fold(base, |command, (key, value)| set(command, key, value))
+            }
+            Ok(_) | Err(_) => action.params.iter().fold(base, |command, param| {
+                set(command, param.key.as_str(), param.value.as_str())
+            }),
+        }
     }
 
     /// Returns whether an argument has the placeholder `{value}`.

@@ -183,7 +183,18 @@ impl Program {
         key: &'static str,
         words: &[String],
     ) -> Result<Self, AdapterConfigError> {
-        let command = Self::in_directory(words, &site.path(Path::new(".")));
+        Self::configured_in(site, table, key, words, Path::new("."))
+    }
+
+    /// Like [`Self::configured`], for a command that runs in `directory`, which may be relative.
+    pub fn configured_in(
+        site: &Site<'_>,
+        table: &Table,
+        key: &'static str,
+        words: &[String],
+        directory: &Path,
+    ) -> Result<Self, AdapterConfigError> {
+        let command = Self::in_directory(words, &site.path(directory));
         let command = command.ok_or_else(|| table.refuse(key, "[]", "it names no program"))?;
         table.note_program(key, &command);
         Ok(command.env("QUORATE_CLUSTER", site.cluster).env("QUORATE_MEMBER", site.member))

@@ -259,6 +259,11 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns its capabilities and limitations.
     fn describe(&self) -> Description;
 
+    /// Returns the targets of the named actions that it has for `run`.
+    fn actions(&self) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the parameters that it reads, unless they are those that the registry has for its table.
     /// Playbooks are checked against them.
     fn parameters(&self) -> Option<Parameters> {

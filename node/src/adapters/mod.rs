@@ -23,5 +23,6 @@ pub use crate::remediations::rejoin::ReadmitAdapter;
 pub use crate::remediations::rejoin::place::seat_conditions;
 pub use crate::remediations::restart::adapter::RestartAdapter;
 pub use crate::remediations::restart::judge::RestartJudge;
+pub use crate::remediations::run::ScriptTable;
 pub use crate::remediations::system::standalone;
 pub use crate::remediations::undo_timer::run_undo_timer;

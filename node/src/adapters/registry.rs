@@ -23,7 +23,7 @@ use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
 use crate::remediations::restart::tables as restart;
 use crate::remediations::site::AgentSite;
-use crate::remediations::{data, host_care, modes, system};
+use crate::remediations::{data, host_care, modes, run, system};
 
 /// A function that builds one of the agent's own adapters from its table.
 type Build = fn(&AgentSite<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
@@ -41,6 +41,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("modes", modes::build, modes::PARAMETERS),
     ("nftables", nftables::build, ban::PARAMETERS),
     ("revoke-key", revoke_key::build, revoke_key::PARAMETERS),
+    ("run", run::build, run::PARAMETERS),
     ("service", restart::build_service, restart::PARAMETERS),
     ("systemd", restart::build_systemd, restart::SYSTEMD_PARAMETERS),
 ];
@@ -55,6 +56,7 @@ const CAPABILITIES: &[&str] = &[
     "host",
     "modes",
     "revoke-key",
+    "run",
 ];
 
 /// Builds `[adapter.fence]`, which asks the configured system for its members' roles.

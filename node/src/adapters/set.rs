@@ -368,7 +368,7 @@ impl Adapters {
     /// Returns the adapter for `kind` in a cluster whose charter, and so every plan, names the
     /// adapter `charter` (*authority*).
     ///
-    /// Local kinds and built-in adapters are exempt. Another adapter may execute kinds that the
+    /// Local kinds, `run` and built-in adapters are exempt. Another adapter may execute kinds that the
     /// charter's cannot; irreversible ones only if it is a capability.
     ///
     /// # Errors
@@ -384,6 +384,8 @@ impl Adapters {
         let is_here = charter.as_str() == BUILT_IN || self.tables.contains(charter.as_str());
         let may = match kind.class() {
             Class::Local => true,
+            // Its text names an action of this host, whatever system the cluster has.
+            Class::Cluster if kind == Kind::Run => true,
             Class::Irreversible => is_named || (is_here && is_capability(table)),
             Class::Cluster | Class::Charter | Class::Abandon => is_named || is_here,
         };
@@ -401,6 +403,12 @@ impl Adapters {
         let registered = || table.as_deref().and_then(parameters_of);
         let parameters = adapter.parameters().or_else(registered).unwrap_or(Parameters::UNTOLD);
         Some(Carrier { name: adapter.describe().system, parameters })
+    }
+
+    /// Lists the kinds that this agent can execute, and the targets of its actions for `run`.
+    pub(crate) fn executable(&self) -> Vec<String> {
+        let actions = self.of(Kind::Run).map(|adapter| adapter.actions()).unwrap_or_default();
+        self.by_kind.keys().map(Kind::to_string).chain(actions).collect()
     }
 
     /// Returns each adapter's description, by system.

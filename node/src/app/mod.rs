@@ -176,6 +176,7 @@ impl Agent {
     /// # Panics
     /// It is called outside a tokio runtime.
     pub fn start(config: Config) -> Result<Running, AgentError> {
+        quorate_member::host::orphan::set_agent(&config.name);
         Self::start_in(config, Environment::default())
     }
 

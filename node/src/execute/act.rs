@@ -36,7 +36,8 @@ pub(super) const REST: Duration = Duration::from_secs(5);
 /// The interval at which an adapter's progress is published.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// The time for verifying a declaration that failed before its start alone. No effect is awaited.
+/// The time for verifying a declaration that failed before its start alone, or a failed script. No effect
+/// is awaited.
 const VERIFY_UNSTARTED: Duration = Duration::from_secs(5);
 
 /// The witness's deadline of a forensic copy. It is journaled, so it is known after a reboot.
@@ -326,6 +327,15 @@ impl Executor {
         prepared: &Prepared,
         has_failed: bool,
     ) -> MeasuredEffect {
+        if order.action.kind == Kind::Run {
+            // A script may stop its cluster on purpose, so only its own `verify` judges it.
+            let mut verdict = self.ask_adapter(order, prepared, has_failed).await;
+            if has_failed && verdict.effect == Effect::Effective {
+                verdict.effect = Effect::Ineffective;
+                verdict.difference += ", but the command had failed";
+            }
+            return verdict;
+        }
         let (ended, began) = (self.clock.now(), Instant::now());
         let verdict = tokio::select! {
             biased;
@@ -360,7 +370,8 @@ impl Executor {
             && has_failed
             && (!self.was_permitted(order).await || mutant::is("used-permission-ignored"));
         let limit = self.deadlines.verify;
-        let limit = if is_unstarted { limit.min(VERIFY_UNSTARTED) } else { limit };
+        let is_hopeless = is_unstarted || has_failed && measured.action.kind == Kind::Run;
+        let limit = if is_hopeless { limit.min(VERIFY_UNSTARTED) } else { limit };
         let proposal = order.decision().proposal.id();
         let verifying = async {
             match order.orders {

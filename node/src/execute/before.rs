@@ -56,6 +56,10 @@ impl Executor {
             return Ok(());
         };
         let (charter, proposal) = (history.charter(), &order.decision().proposal);
+        if proposal.kind == Kind::Run {
+            // Quorate does not know what a script does. A member that it starts passes its gate.
+            return Ok(());
+        }
         let Some(own) = charter.agent(&self.name).map(|line| &line.member) else { return Ok(()) };
         let touch = self.adapters.touch(&order.action, touch_of(history, proposal, own)).await;
         prepared.preconditions.extend(can_start_again(&self.adapters, touch));

@@ -113,7 +113,9 @@ impl Executor {
                 }
             });
         match window {
-            Ok(()) => self.by_plan(history.charter(), order),
+            Ok(()) => self
+                .out_of_turn(history, order)
+                .unwrap_or_else(|| self.by_plan(history.charter(), order)),
             Err(early @ OutsideWindow::NotYet { .. }) => {
                 StartCheck::NotNow(Settled::Waits(match &order.wait {
                     GateWait::Kept(why) => format!("{early}; the wait is not skipped: {why}"),

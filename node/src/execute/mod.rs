@@ -25,6 +25,7 @@ pub mod reapply;
 pub mod record;
 pub mod report;
 mod resume;
+mod run;
 pub mod undo;
 mod verdict;
 pub(crate) mod versions;

@@ -46,7 +46,9 @@ impl Executor {
         entry: &Entry,
         begun: &Entry,
     ) -> Result<Settled, Halt> {
-        if let Some(why) = self.original_may_act(order, begun) {
+        if let Some(why) =
+            self.original_may_act(order, begun).or_else(|| self.script_may_act(order, begun))
+        {
             return Ok(Settled::Waits(why));
         }
         let (cluster, token) = (self.cluster.clone(), order.token());
@@ -102,9 +104,11 @@ impl Executor {
                 (Answer::Unknown, "it has not answered, and may still be at work")
             }
             Effect::Ineffective => (Answer::Failed, "it was cut off before its end"),
-            Effect::Effective | Effect::Harmful | Effect::Inconclusive | Effect::None => {
-                (Answer::Unknown, "found started, without its answer")
-            }
+            Effect::Effective
+            | Effect::Harmful
+            | Effect::Inconclusive
+            | Effect::None
+            | Effect::Unmeasured => (Answer::Unknown, "found started, without its answer"),
         };
         let answered = self.records.answer_to(order.decision().proposal.id());
         Execution::new(answer, answered.unwrap_or_else(|| unanswered.to_owned()))

@@ -17,7 +17,6 @@ use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingNote;
 use quorate_attest::reading::data::DataNote;
-use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
@@ -107,9 +106,9 @@ impl Link {
         self.check_ins.update(|next| next.backups.replace(status) != next.backups);
     }
 
-    /// Sets the kinds that this agent can execute, which the check-ins carry.
-    pub(crate) fn set_kinds(&self, kinds: impl Iterator<Item = Kind>) {
-        let kinds = pb::ExecutableKinds { kinds: kinds.map(|kind| kind.to_string()).collect() };
+    /// Sets the kinds and actions that this agent can execute, which the check-ins carry.
+    pub(crate) fn set_kinds(&self, kinds: Vec<String>) {
+        let kinds = pb::ExecutableKinds { kinds };
         self.check_ins.update(|next| next.executes.replace(kinds) != next.executes);
     }
 

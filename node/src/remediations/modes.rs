@@ -14,13 +14,14 @@ use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::Program;
 use quorate_member::primitive::{
-    Action, Measure, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
+    Action, Measure, Parameter, Parameters, Precondition, Preflight, PrepareRefused, Witness,
 };
 use quorate_member::table::{AdapterConfigError, Table};
 use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use crate::remediations::commands::{self, Checked, Commands};
 use crate::remediations::named::{OwnTargets, check_name, choose};
 use crate::remediations::site::AgentSite;
 use crate::remediations::undo_timer::{Undo, UndoFile};
@@ -118,7 +119,7 @@ pub(crate) fn build(
         }
         modes.insert(name, mode);
     }
-    Ok(Arc::new(Modes { modes, own: OwnTargets::of(site) }))
+    Ok(commands::adapter(Modes { modes, own: OwnTargets::of(site) }))
 }
 
 impl Mode {
@@ -248,7 +249,10 @@ fn due_key(mode: &str) -> String {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for Modes {
+impl Commands for Modes {
+    /// The command has waited for the mode already.
+    const IS_AWAITED: bool = false;
+
     fn describe(&self) -> Description {
         let each = self.modes.values().flat_map(|mode| mode.kinds.iter().chain(&[Kind::Resume]));
         let kinds: BTreeSet<Kind> = each.copied().collect();
@@ -262,16 +266,7 @@ impl Adapter for Modes {
         if names_one { self.chosen(kind, params).map(drop) } else { Ok(()) }
     }
 
-    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.measure(action, deadline).await)
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn check(&self, action: &Action, deadline: Duration) -> Result<Checked, PrepareRefused> {
         self.own.check(action, &["member", "cluster", "service", "dependency"])?;
         let mut preconditions = Vec::new();
         for (name, mode) in self.chosen(action.kind, &action.params)? {
@@ -287,12 +282,10 @@ impl Adapter for Modes {
             let fact = checked.map(|()| "it can be switched".to_owned());
             preconditions.push(Precondition::of(&format!("mode-{name}"), fact));
         }
-        let witness = self.measure(action, deadline).await;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok((self.measure(action, deadline).await, Preflight::new(preconditions)))
     }
 
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let action = &prepared.action;
+    async fn command(&self, action: &Action, order: &Order) -> Execution {
         let chosen = match self.chosen(action.kind, &action.params) {
             Ok(chosen) => chosen,
             Err(why) => return Execution::refused(why),
@@ -314,11 +307,8 @@ impl Adapter for Modes {
     }
 
     /// A mode that is on keeps its timer.
-    async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if prepared.witness.iter().any(|(_, it)| it.value() == Some("on")) {
-            return Execution::new(Answer::AlreadyApplied, "it is on");
-        }
-        self.execute(prepared, order).await
+    fn is_in_force(&self, witness: &Witness) -> bool {
+        witness.iter().any(|(_, it)| it.value() == Some("on"))
     }
 
     async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> MeasuredEffect {
@@ -342,10 +332,6 @@ impl Adapter for Modes {
                 (Effect::Inconclusive, vec!["the mode is no longer configured".into()]);
         }
         MeasuredEffect { effect, after, difference: facts.join("; ") }
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused("a mode ends by its timer or by `resume`")
     }
 }
 

@@ -2,18 +2,15 @@
 
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
+use quorate_attest::run::{NAME_BYTES_MAX, is_name};
 use quorate_member::primitive::{Action, PrepareRefused};
 use quorate_member::table::{AdapterConfigError, Table};
 
 use crate::remediations::site::AgentSite;
 
-/// The longest name of a table, in bytes.
-const NAME_BYTES_MAX: usize = 32;
-
 /// Checks that `name` can be part of a proposal and of a file name.
 pub(crate) fn check_name(table: &Table, name: &str) -> Result<(), AdapterConfigError> {
-    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
-    if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_plain) {
+    if is_name(name) {
         return Ok(());
     }
     let why = format!("use up to {NAME_BYTES_MAX} lower-case letters, digits, - and _");

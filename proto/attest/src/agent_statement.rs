@@ -174,6 +174,8 @@ pub enum Effect {
     Harmful,
     Inconclusive,
     None,
+    /// A `run` without `verify` has ended: only its answer is known (rules version 5).
+    Unmeasured,
 }
 
 words!(Effect {
@@ -182,6 +184,7 @@ words!(Effect {
     Harmful => "harmful",
     Inconclusive => "inconclusive",
     None => "none",
+    Unmeasured => "unmeasured",
 });
 
 /// The finality of a report: whether its executor has more to do (R10).
@@ -224,6 +227,13 @@ impl Report {
         self.effect == Effect::None
     }
 
+    /// Returns whether the effect was measured, or else a command without a measurement has succeeded.
+    #[must_use]
+    pub fn is_success(&self) -> bool {
+        self.effect == Effect::Effective
+            || self.effect == Effect::Unmeasured && self.answer == Answer::Applied
+    }
+
     /// Returns whether this report on a ban puts it in force under the rules of `version`, unless
     /// another one reports harm.
     ///
@@ -239,6 +249,8 @@ impl Report {
     /// Returns whether the report is final (R10).
     pub fn finality(&self, rollback: Rollback) -> Finality {
         match (self.answer, self.effect) {
+            // Its processes have ended, and no later measurement could tell more.
+            (_, Effect::Unmeasured) => Finality::Terminal,
             (Answer::Unknown, _) | (_, Effect::Inconclusive) => Finality::Open,
             (_, Effect::Effective | Effect::Ineffective | Effect::None) => Finality::Terminal,
             (_, Effect::Harmful) => match rollback {

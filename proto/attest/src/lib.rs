@@ -25,7 +25,7 @@
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
 //!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`], [`reading`],
 //!    [`chain_facts`].
-//! 4. Approval: [`remediation`], [`quorum`], [`ladder`], [`closing`], [`drill`].
+//! 4. Approval: [`remediation`], [`quorum`], [`run`], [`ladder`], [`closing`], [`drill`].
 //! 5. Leaves and their validation: [`leaf`], [`declaration`], [`start`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
 //! 6. Utilities: [`shared`], [`reason`], [`shell`], [`terminal`], [`redact`]; for tests,
@@ -80,6 +80,7 @@ pub mod reason;
 pub mod redact;
 pub mod refusal;
 pub mod remediation;
+pub mod run;
 mod scan;
 mod scope;
 pub mod shared;

@@ -205,6 +205,7 @@ kinds! {
     ActivateRegion = 32,   "activate-region",    Irreversible, Operators, Any,    Own,        Promote, No,                  None;
     PromoteReplay = 33,    "promote-replay",     Irreversible, Operators, Any,    Own,        Replace, No,                  None;
     Abandon = 34,          "abandon",            Abandon,      Operators, Any,    Own,        Nothing, No,                  None;
+    Run = 35,              "run",                Cluster,      Operators, Any,    Own,        Nothing, No,                  None;
 }
 
 impl Kind {
@@ -271,7 +272,7 @@ impl Kind {
 
     /// Returns whether automation may open it without an operator.
     pub const fn may_be_automatic(self) -> bool {
-        matches!(self.class(), Class::Local | Class::Cluster)
+        matches!(self.class(), Class::Local | Class::Cluster) && !matches!(self, Self::Run)
     }
 }
 
@@ -284,7 +285,7 @@ mod tests {
         for kind in Kind::ALL {
             assert_eq!(kind.as_str().parse(), Ok(*kind));
         }
-        assert_eq!(Kind::ALL.len(), 35);
+        assert_eq!(Kind::ALL.len(), 36);
     }
 
     #[test]
@@ -300,7 +301,7 @@ mod tests {
             let class = kind.class();
             assert_eq!(
                 kind.may_be_automatic(),
-                class == Class::Local || class == Class::Cluster,
+                (class == Class::Local || class == Class::Cluster) && *kind != Kind::Run,
                 "{kind}"
             );
         }
@@ -310,15 +311,15 @@ mod tests {
     fn each_class_has_the_expected_number_of_kinds() {
         let count = |class| Kind::ALL.iter().filter(|kind| kind.class() == class).count();
         assert_eq!(count(Class::Local), 8);
-        assert_eq!(count(Class::Cluster), 17);
+        assert_eq!(count(Class::Cluster), 18);
         assert_eq!(count(Class::Irreversible), 9);
         assert_eq!(count(Class::Abandon), 1);
         assert_eq!(count(Class::Charter), 0);
     }
 
     #[test]
-    fn seven_kinds_have_no_probe() {
+    fn eight_kinds_have_no_probe() {
         let unprobed = Kind::ALL.iter().filter(|kind| !kind.has_probe()).count();
-        assert_eq!(unprobed, 7);
+        assert_eq!(unprobed, 8);
     }
 }

@@ -314,7 +314,8 @@ impl Extension {
                 self.decisions.insert((decision.cluster, decision.number), logged);
             }
             Leaf::Void(void) => {
-                self.voids.extend(void.decision().map(|number| (void.cluster, number)));
+                let ended = void.decision().filter(|_| !void.is_release());
+                self.voids.extend(ended.map(|number| (void.cluster, number)));
             }
             Leaf::Outcome(_)
             | Leaf::Evidence(_)

@@ -41,6 +41,7 @@ pub fn takes_precedence(first: &Proposal, second: &Proposal) -> bool {
     });
     let is_same_act = first.kind == second.kind
         && first.target == second.target
+        && (first.kind != Kind::Run.as_str() || first.executors == second.executors)
         && (first.kind == Kind::DeclareDead.as_str() || ours.eq(theirs));
     is_same_act && first.id != second.id && (order(first), &first.id) < (order(second), &second.id)
 }

@@ -307,7 +307,8 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     violations.extend(rejoins(&mut chance));
     violations.extend(unread_writer(&mut chance));
     violations.extend(restore_without_writer(&mut chance));
-    for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
+    // Only its own `verify` judges a run.
+    for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot() && *kind != Kind::Run) {
         violations.extend(verdicts(kind, &mut chance));
     }
     violations
@@ -378,7 +379,7 @@ fn verdicts(kind: Kind, chance: &mut Seed) -> Vec<String> {
         let is_right = match outcome.effect {
             Effect::Effective => suspends && says_so,
             Effect::Ineffective | Effect::Harmful => !suspends,
-            Effect::Inconclusive | Effect::None => false,
+            Effect::Inconclusive | Effect::None | Effect::Unmeasured => false,
         };
         if !is_right {
             let effect = outcome.effect;

@@ -140,6 +140,9 @@ fn outcome(one: &OutcomeSource) -> OutcomeTold {
 
 fn refused(end: &LeafWithProof<Void>) -> EndTold {
     let why = match end.leaf.cancelled() {
+        Some(_) if end.leaf.is_release() => {
+            "ended without the hosts that never claimed it".to_owned()
+        }
         Some((_, cause)) => format!("cancelled before any executor claimed it: {cause}"),
         None => format!("coordinators refused to certify it: {}", end.leaf.cause),
     };

@@ -12,6 +12,7 @@ use std::fmt::Display;
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
+use quorate_attest::run::{Run, host_of};
 use quorate_attest::watch::UNGATED_PARAM;
 
 use super::console::{Console, command_with};
@@ -52,6 +53,20 @@ impl Question {
     /// Creates a prompt that does not ask for the number of answering members.
     pub fn new(danger: Danger, cluster: impl Display, act: String, impact: Vec<String>) -> Self {
         Self { danger, cluster: cluster.to_string(), act, impact, answering: None }
+    }
+
+    /// Creates the prompt before a `run` is proposed or approved, as `verb` says.
+    pub(super) fn of_run(proposal: &Proposal, verb: &str) -> Option<Self> {
+        let run = Run::of(proposal)?;
+        let mut facts = run.describe(proposal.executor.iter().map(host_of));
+        facts.push(("reason", proposal.reason.to_text()));
+        let impact = facts.iter().map(|(label, text)| format!("{label:12}{text}")).collect();
+        Some(Self::new(
+            Danger::Cluster,
+            &proposal.cluster,
+            format!("{verb} run {}", run.name),
+            impact,
+        ))
     }
 
     /// Prompts, or takes the answer from the flags. Returns the number of answering members that

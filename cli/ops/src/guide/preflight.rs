@@ -38,8 +38,9 @@ pub(super) async fn before_vote(
     let is_open = |shown: &pb::Proposal| {
         matches!(shown.state(), ProposalState::Open | ProposalState::Approved)
     };
-    let is_pending =
-        |shown: &pb::Proposal| is_open(shown) && shown.preflights.len() < proposal.executor.len();
+    let is_pending = |shown: &pb::Proposal| {
+        is_open(shown) && shown.preflights.len() < proposal.executors_needed()
+    };
     let opened = timestamp_ms(shown.opened.as_ref()).unwrap_or(0);
     let age = Duration::from_millis(now_ms().saturating_sub(opened));
     let end = Instant::now() + BEFORE_VOTE_MAX.saturating_sub(age);

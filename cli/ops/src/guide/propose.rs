@@ -8,6 +8,7 @@ use quorate_attest::preflight::{
 };
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::run::Run;
 use quorate_attest::shell;
 use quorate_attest::text::Statement;
 use quorate_node::adapters::carrier_of;
@@ -162,7 +163,9 @@ async fn open(
     checked.map_err(|refusal| with_accepting_command(refusal, &proposal, console))?;
     let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
-    let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
+    let asked = Question::of_run(&proposal, "propose").unwrap_or_else(|| {
+        question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment)
+    });
     let cost = if review.is_none() { show_cost(&proposal, &preflights, console) } else { None };
     submit.limits.check(&proposal, &preflights).map_err(|refusal| {
         refusal.help("to propose it all the same, repeat this command without those options")
@@ -330,7 +333,8 @@ async fn assess(
     let is_mode = may_hold(proposal.kind)
         && proposal.target_member().is_none()
         && !proposal.target.as_str().starts_with("cluster:");
-    if !submit.dry_run && (is_urgent || is_mode || !may_lose(proposal.kind)) {
+    let has_preflight = may_lose(proposal.kind) || proposal.kind == Kind::Run;
+    if !submit.dry_run && (is_urgent || is_mode || !has_preflight) {
         return Ok((proposal, DryRun::default(), assessed));
     }
     if Declaration::declares(&proposal) {
@@ -366,6 +370,14 @@ async fn assess(
         if work > charter.start_window(&proposal).get() / 2 {
             draft.params.extend(format!("{WORK_PARAM} {work}").parse::<Param>().ok());
         }
+    }
+    if let Some(run) = Run::of(&proposal).filter(|run| run.turns.len() > 1)
+        && proposal.params(WORK_PARAM).next().is_none()
+    {
+        // The last host claims only after all the others have worked. A silent one counts as the slowest.
+        let before_last = u64::try_from(run.turns.len() - 1).unwrap_or(u64::MAX);
+        let work = dry_run.longest_estimate().get().saturating_mul(before_last).min(WORK_MAX.get());
+        draft.params.extend(format!("{WORK_PARAM} {work}").parse::<Param>().ok());
     }
     // The dry run took time, which the expiry must not lose.
     proposal = open_draft(draft, charter, proposer)?;

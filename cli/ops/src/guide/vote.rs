@@ -236,7 +236,11 @@ async fn approve_once(
         let (cluster, act) =
             (text.cluster.to_string(), format!("approve {} {}", text.kind, text.target));
         let question = Question { danger: Danger::Cluster, cluster, act, impact, answering: None };
-        question.settle(&submit.confirm, None, console)?;
+        Question::of_run(&text, "approve").unwrap_or(question).settle(
+            &submit.confirm,
+            None,
+            console,
+        )?;
     }
     Box::pin(approve(&shown.id, submit, console)).await
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::KeyName;
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_member::probe::detect::Agreement;
 use quorate_node::log::link::peer_fact;
 use quorate_node::voter::executors::Roster;
@@ -25,22 +25,12 @@ pub(crate) async fn choose(
     if !draft.executors.is_empty() || charter.cluster(&draft.cluster).is_none() {
         return Ok(draft);
     }
-    let (cluster, consistency) = (draft.cluster.to_string(), Consistency::Stale.into());
+    let cluster = draft.cluster.to_string();
     let mut facts = Agreement::default();
     for fact in session.newest_facts(&cluster, "").await?.iter().filter_map(peer_fact) {
         facts.take(fact);
     }
-    let mut tombstoned = BTreeSet::new();
-    let mut request = ListAgentsRequest { cluster, consistency, ..ListAgentsRequest::default() };
-    loop {
-        let page = session.client.list_agents(request.clone()).await?;
-        let dead = page.agents.iter().filter(|agent| !agent.tombstoned_by.is_empty());
-        tombstoned.extend(dead.filter_map(|agent| agent.member.parse().ok()));
-        request.page_token = page.next_page_token;
-        if request.page_token.is_empty() {
-            break;
-        }
-    }
+    let tombstoned = tombstoned(session, &draft.cluster).await?;
     let now = clock::now()?;
     let roster =
         Roster { charter, cluster: &draft.cluster, tombstoned: &tombstoned, facts: &facts, now };
@@ -56,4 +46,23 @@ pub(crate) async fn choose(
     }
     draft.executors = chosen.iter().map(KeyName::to_string).collect();
     Ok(draft)
+}
+
+/// Lists the members of `cluster` that are declared dead.
+pub async fn tombstoned(
+    session: &Session,
+    cluster: &ClusterId,
+) -> Result<BTreeSet<MemberId>, Failure> {
+    let (cluster, consistency) = (cluster.to_string(), Consistency::Stale.into());
+    let mut request = ListAgentsRequest { cluster, consistency, ..ListAgentsRequest::default() };
+    let mut tombstoned = BTreeSet::new();
+    loop {
+        let page = session.client.list_agents(request.clone()).await?;
+        let dead = page.agents.iter().filter(|agent| !agent.tombstoned_by.is_empty());
+        tombstoned.extend(dead.filter_map(|agent| agent.member.parse().ok()));
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            return Ok(tombstoned);
+        }
+    }
 }

@@ -117,6 +117,12 @@ impl DryRun {
         quorate_attest::log_time::Span::from_millis(sum)
     }
 
+    /// Returns the longest of the executors' estimates.
+    pub(crate) fn longest_estimate(&self) -> quorate_attest::log_time::Span {
+        let estimates = self.results.iter().filter_map(|signed| signed.statement.estimate);
+        estimates.max().unwrap_or(quorate_attest::log_time::Span::ZERO)
+    }
+
     /// Returns the loss that the executors found; none if none of them discards data.
     pub(crate) fn loss(&self) -> Option<Loss> {
         self.results.iter().filter_map(|signed| signed.statement.loss).reduce(Loss::or)
@@ -136,6 +142,10 @@ impl DryRun {
     /// Returns the reasons for which the opened proposal would wait for its own preflight.
     pub fn blocks(&self, proposal: &Proposal) -> Vec<pb::Refusal> {
         let accepted = AcceptedLoss::of(proposal);
+        let passed = self.results.iter().filter(|it| it.statement.permits(accepted).is_ok());
+        if passed.count() >= proposal.executors_needed() {
+            return Vec::new();
+        }
         let failed = self.results.iter().filter_map(|signed| {
             let failure = signed.statement.permits(accepted).err()?;
             let agent = last(signed.statement.agent.as_str());
@@ -155,11 +165,17 @@ impl DryRun {
 
     /// Refuses a proposal whose preflight cannot pass, however long it stays open.
     pub fn check(&self, proposal: &Proposal) -> Result<(), Failure> {
-        for Signed { statement, .. } in &self.results {
-            if let Some(check) = statement.unmet().find(|check| check.name == REQUEST_CHECK) {
-                let help = "correct the target and parameters, or the agent's configuration";
-                return Err(refused(statement, &check.fact).help(help));
-            }
+        let mut refusals = self.results.iter().filter_map(|Signed { statement, .. }| {
+            Some((statement, statement.unmet().find(|check| check.name == REQUEST_CHECK)?))
+        });
+        let spare = proposal.executor.len().saturating_sub(proposal.executors_needed());
+        if let Some((statement, check)) = refusals.nth(spare) {
+            let help = if proposal.kind == Kind::Run {
+                "correct the name and the values, or name other hosts with --host"
+            } else {
+                "correct the target and parameters, or the agent's configuration"
+            };
+            return Err(refused(statement, &check.fact).help(help));
         }
         self.check_loss(proposal)
     }

@@ -2,17 +2,20 @@
 //!
 //! An agent claims before it starts, and the state machine refuses claims on a decision that has
 //! left the slot. So an unclaimed decision can be cancelled at any time without risking a second
-//! effect (*single-effect*); the cause only determines when that is useful.
+//! effect (*single-effect*); the cause only determines when that is useful. For the same reason a `run`
+//! that some hosts have answered is cancelled for the rest, if none of those has claimed it (R24).
 //!
 //! The state machine does not know which leaves are certified. The leader proposes a cancellation
 //! only for a certified decision, and each cosigner checks that again.
 
-use quorate_attest::id::ClusterId;
+use quorate_attest::history::{Slot, Turn};
+use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::CancelCause;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::run::Run;
 
 use crate::evaluate;
 use crate::ledger::{Ledger, Running};
@@ -35,10 +38,15 @@ pub struct Cancellable {
 pub(crate) fn due(state: &State, cluster: &ClusterId, now: LogTime) -> Option<Cancellable> {
     let ledger = state.ledger.as_ref()?;
     let (running, slot) = (ledger.running(cluster)?, ledger.slot(cluster)?);
-    if !is_unclaimed(state, cluster) {
+    let cause = if is_unclaimed(state, cluster) {
+        cause(state, ledger, running, now)?
+    } else if is_rest_unclaimed(state, cluster)
+        && !expects_claim(state, ledger, (running, slot), now)
+    {
+        CancelCause::RestUnclaimed
+    } else {
         return None;
-    }
-    let cause = cause(state, ledger, running, now)?;
+    };
     Some(Cancellable { cluster: cluster.clone(), number: running.newest(), leaf: slot.leaf, cause })
 }
 
@@ -53,6 +61,46 @@ pub(crate) fn is_unclaimed(state: &State, cluster: &ClusterId) -> bool {
         is_open || state.claims.is_claimed(cluster, number) && !mutant::is("cancel-ignores-claims")
     };
     ledger.history().may_cancel(cluster) && !earlier.chain([running.newest()]).any(is_taken)
+}
+
+/// Returns whether the log allows releasing the run in the slot, and no host that it awaits has claimed
+/// it under any of its numbers.
+pub(crate) fn is_rest_unclaimed(state: &State, cluster: &ClusterId) -> bool {
+    let Some(ledger) = &state.ledger else { return false };
+    let Some((running, slot)) = ledger.running(cluster).zip(ledger.slot(cluster)) else {
+        return false;
+    };
+    let is_taken = |number| {
+        let holders = state.claims.holders(cluster, number).map(|(agent, _)| agent);
+        let open = state.reports(cluster, number).filter(|taken| taken.index.is_none());
+        let mut agents = holders.chain(open.map(|taken| &taken.report.statement.agent));
+        agents.any(|agent| slot.awaited.contains(agent)) && !mutant::is("release-ignores-claims")
+    };
+    ledger.history().may_release(cluster)
+        && !running.earlier().chain([running.newest()]).any(is_taken)
+}
+
+/// Returns whether an awaited host of a run may be about to claim it: its agent is heard, it is its
+/// turn, and its check has not failed.
+fn expects_claim(
+    state: &State,
+    ledger: &Ledger,
+    (running, slot): (&Running, &Slot),
+    now: LogTime,
+) -> bool {
+    let Some(run) = Run::of(running.proposal()) else { return true };
+    let charter = ledger.charter();
+    let has_failed = |agent: &KeyName| {
+        let mut checks = state.preflights(&slot.proposal).iter().map(|signed| &signed.statement);
+        checks.any(|check| check.agent == *agent && check.unmet().next().is_some())
+    };
+    let is_expected = |agent: &KeyName| {
+        slot.turn_of(&run, agent) == Turn::Now
+            && !has_failed(agent)
+            && !rule::is_silent(charter, &state.observations, agent, now)
+    };
+    now <= running.expires().saturating_add(charter.skew) && slot.awaited.iter().any(is_expected)
+        || mutant::is("unclaimed-host-holds-the-slot")
 }
 
 fn cause(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> Option<CancelCause> {

@@ -37,6 +37,12 @@ impl Ledger {
     /// expire, because that would repeat without end, and if it is no false alarm.
     pub(super) fn record_cancel(&mut self, void: &Void, cause: CancelCause) {
         let cluster = &void.cluster;
+        if let Some(running) = self.running.get(cluster).filter(|_| void.is_release()) {
+            // The hosts that reported may have acted. If none has, the units are back already.
+            let end = running.end();
+            self.complete(cluster, end, void.time);
+            return;
+        }
         self.release(cluster, void.time);
         self.before.remove(cluster);
         self.excuse(&void.proposal);

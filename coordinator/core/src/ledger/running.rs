@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use borsh::io::{Error, ErrorKind, Read, Result as IoResult, Write};
 use borsh::{BorshDeserialize, BorshSerialize};
-use quorate_attest::agent_statement::{Effect, Report};
+use quorate_attest::agent_statement::Report;
 use quorate_attest::history::Orders;
 use quorate_attest::id::ProposalId;
 use quorate_attest::leaf::{Decision, Leaf};
@@ -60,15 +60,10 @@ impl Running {
         }
     }
 
-    /// Records a report that became a leaf. Any effect but `effective` fails the attempt.
+    /// Records a report that became a leaf. Anything but a success fails the attempt.
     pub(super) fn note(&mut self, report: &Report) {
         self.without_effect = self.without_effect.saturating_add(report.is_untouched().into());
-        match report.effect {
-            Effect::Effective => {}
-            Effect::Ineffective | Effect::Harmful | Effect::Inconclusive | Effect::None => {
-                self.went_well = false;
-            }
-        }
+        self.went_well &= report.is_success();
     }
 
     /// Returns whether every executor left the target untouched. False after a re-issue, because

@@ -1,9 +1,12 @@
 //! `executor-silent`: nothing is decided for an agent without a fresh observation, because the decision
-//! would only occupy the slot (rules version 2).
+//! would only occupy the slot (rules version 2). A `run` needs only enough hosts that are ready and not
+//! silent.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::preflight::AcceptedLoss;
+use quorate_attest::remediation::Kind;
 
 use crate::observation::Observations;
 use crate::rule::{Context, Denial};
@@ -15,11 +18,24 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if !charter.is_v2() || context.circumstances.approved.is_none() {
         return Ok(());
     }
+    let is_run = context.proposal.kind == Kind::Run;
+    let passed_check = |agent: &KeyName| {
+        let mut checks = context.circumstances.preflights.iter().map(|signed| &signed.statement);
+        checks.find(|it| is_run && it.agent == *agent && it.permits(AcceptedLoss::Any).is_ok())
+    };
+    // An idle agent sends its first observation later than its check, which a quick vote would await.
+    let has_just_checked = |agent: &KeyName| {
+        let freshness = charter.freshness(&context.proposal.cluster);
+        passed_check(agent).is_some_and(|check| context.now.since(check.time) <= freshness)
+    };
+    let unready =
+        context.proposal.executor.iter().filter(|it| is_run && passed_check(it).is_none());
     let mut silent = context.proposal.executor.iter().filter(|agent| {
         is_silent(charter, context.observations, agent, context.now)
             && !charter.can_spare(context.proposal, agent)
+            && !has_just_checked(agent)
     });
-    if charter.can_lack_executors(context.proposal, silent.clone()) {
+    if charter.can_lack_executors(context.proposal, silent.clone().chain(unready)) {
         return Ok(());
     }
     let Some(line) = silent.next().and_then(|agent| charter.agent(agent)) else { return Ok(()) };

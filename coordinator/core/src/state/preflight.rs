@@ -1,5 +1,5 @@
 //! Replicated preflights and positions, and the rule that nothing irreversible and no loss is decided without a
-//! passing preflight of every executor (*no-harm*).
+//! passing preflight of every executor (*no-harm*). A `run` needs as many as its text says.
 //!
 //! The rule cannot be overridden: operators who accept a larger loss say so in the text they vote on.
 
@@ -12,6 +12,7 @@ use quorate_attest::mutant;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, PreflightFailure};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 
@@ -72,7 +73,7 @@ impl Rejection {
 }
 
 /// Returns the refusal for the first executor whose preflight is missing or does not permit the
-/// decision.
+/// decision, unless enough others do.
 pub(crate) fn refusal<'p>(
     charter: &Charter,
     (proposal, id): (&Proposal, ProposalId),
@@ -86,10 +87,22 @@ pub(crate) fn refusal<'p>(
     } else {
         charter.accepted_loss(proposal)
     };
-    proposal.executor.iter().find_map(|agent| {
+    let result = |agent: &KeyName| {
         let own = preflights.clone().find(|signed| signed.statement.agent == *agent);
+        own.map(|signed| signed.statement.permits(accepted))
+    };
+    let ready = proposal.executor.iter().filter(|agent| result(agent) == Some(Ok(()))).count();
+    let needed =
+        if mutant::is("one-ready-host-is-enough") { 1 } else { proposal.executors_needed() };
+    if ready >= needed {
+        return None;
+    }
+    proposal.executor.iter().find_map(|agent| {
         let mut facts = vec![("agent", agent.to_string())];
-        match own.map(|signed| signed.statement.permits(accepted)) {
+        if proposal.kind == Kind::Run {
+            facts.push(("ready", format!("{ready} of {needed}")));
+        }
+        match result(agent) {
             Some(Ok(())) => return None,
             None => facts.push(("state", "pending".to_owned())),
             Some(Err(PreflightFailure::Loss { loss, accepted })) => facts.extend([

@@ -1,7 +1,9 @@
 //! Applies observations, claims and coordinators' version reports.
 
 use quorate_attest::agent_statement::{Claim, Observe};
+use quorate_attest::history::Turn;
 use quorate_attest::id::{ClusterId, Nonce};
+use quorate_attest::run::Run;
 use quorate_attest::signed::Signed;
 
 use crate::evaluate;
@@ -124,7 +126,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Checks that a first claim is within the start window, by a live agent, and not paused.
+    /// Checks that a first claim is within the start window, by a live agent, in its turn, and not paused.
     fn check_start(&self, claim: &Claim) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
         let Some(running) = ledger.running(&claim.cluster) else {
@@ -147,6 +149,12 @@ impl Step<'_> {
             })
         {
             return Err(rejection);
+        }
+        if let Some((run, slot)) = Run::of(&head.proposal).zip(ledger.slot(&claim.cluster))
+            && let Turn::After(host) | Turn::Ended(host) = slot.turn_of(&run, &claim.agent)
+        {
+            let (rule, facts) = (rule::rule_name("turn"), [("needs_success_of", host.to_owned())]);
+            return Err(RuleRefused::new(rule, &claim.cluster, Some(slot.proposal), facts).into());
         }
         // A pause never stops a continuation.
         let pauses = ledger.history().pauses_of(&head.proposal, now);

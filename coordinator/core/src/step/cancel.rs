@@ -26,7 +26,9 @@ impl Step<'_> {
             return Err(stale(ledger, running, cluster, number));
         }
         let Some(due) = cancel::due(self.state, cluster, now) else {
-            let why = if cancel::is_unclaimed(self.state, cluster) {
+            let why = if cancel::is_unclaimed(self.state, cluster)
+                || cancel::is_rest_unclaimed(self.state, cluster)
+            {
                 format!("decision {number} can still be claimed by its executors")
             } else {
                 format!("decision {number} may have started: it ends by its outcome or an abandon")

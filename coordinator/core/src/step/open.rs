@@ -409,7 +409,10 @@ fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
         return Rejection::UnknownTarget { name: executor.to_string(), nearest: None };
     }
     let why = refused.to_string();
-    if let LeafRefused::ParamElsewhere { .. } | LeafRefused::TimeToLive { .. } = &refused {
+    if let LeafRefused::ParamElsewhere { .. }
+    | LeafRefused::TimeToLive { .. }
+    | LeafRefused::Run(_) = &refused
+    {
         return malformed("param", why);
     }
     if let LeafRefused::Form(_) = &refused {

@@ -175,16 +175,15 @@ impl Context {
     async fn hold_claim(&self, cluster: ClusterId) -> Result<(), Status> {
         let claimed = self.machine(move |machine| {
             let ledger = machine.state().ledger()?;
-            let slot = ledger.slot(&cluster).filter(|_| ledger.history().may_cancel(&cluster))?;
-            let proposal = slot.proposal;
-            machine
-                .state()
-                .claims()
-                .is_claimed(&cluster, slot.token.number)
-                .then_some((cluster, proposal))
+            let slot = ledger.slot(&cluster)?;
+            let may_end_unclaimed = ledger.history().may_cancel(&cluster)
+                || slot.kind == quorate_attest::remediation::Kind::Run;
+            let holders = machine.state().claims().holders(&cluster, slot.token.number);
+            let agents = Vec::from_iter(holders.map(|(agent, _)| agent.clone()));
+            (may_end_unclaimed && !agents.is_empty()).then_some((cluster, slot.proposal, agents))
         })?;
-        if let Some((cluster, proposal)) = claimed {
-            self.signer.hold_claim(cluster, proposal).await;
+        if let Some((cluster, proposal, agents)) = claimed {
+            self.signer.hold_claim(cluster, proposal, agents).await;
         }
         Ok(())
     }

@@ -144,10 +144,16 @@ async fn take(
     presence.readings.record_backups(&agent, backups.map(bounded));
     let progress = check_in.progress.map(|it| (it.number, printable(&it.detail, DETAIL_BYTES_MAX)));
     presence.check_in(agent.clone(), context.now(), position, progress);
-    let kinds = executes.map(|it| it.kinds.iter().filter_map(|kind| kind.parse().ok()).collect());
+    // An agent with a longer list is taken to execute anything, and its preflight tells.
+    let executes =
+        executes.filter(|it| it.kinds.iter().map(String::len).sum::<usize>() <= KINDS_BYTES_MAX);
+    let kinds = executes.map(|it| it.kinds.into_iter().collect());
     presence.set_kinds(&agent, kinds);
     Ok(())
 }
+
+/// The most bytes that are kept of an agent's list of kinds and actions.
+const KINDS_BYTES_MAX: usize = 8_192;
 
 /// Makes an agent's report safe to show. A time that is out of range becomes unknown: refusing the
 /// check-in would make a live agent look silent.

@@ -3,7 +3,7 @@
 use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
 
 use quorate_attest::{
-    agent_statement::{Answer, Effect, Finality, Report, Rollback},
+    agent_statement::{Effect, Finality, Report, Rollback},
     id::ClusterId,
     leaf::{Leaf, LeafKind as Kind},
     number::DecisionNumber,
@@ -224,10 +224,14 @@ fn state(placed: &LocatedDecision, live: &LiveDetails, is_certified: bool) -> De
     }
     let executors = placed.decision.proposal.executor.len();
     if !live.holds_slot && (!history.outcomes.is_empty() || executors == 0) {
-        return worst(history.outcomes.iter().map(|(_, report)| report.effect));
+        let reports = history.outcomes.iter().map(|(_, report)| report);
+        return match quorate_attest::run::Run::of(&placed.decision.proposal) {
+            Some(run) if run.has_succeeded(reports.clone()) => DecisionState::Effective,
+            Some(_) if !reports.clone().all(Report::is_untouched) => DecisionState::Ineffective,
+            Some(_) | None => worst(reports.map(|report| report.effect)),
+        };
     }
-    let is_open =
-        |report: &Report| report.effect == Effect::Inconclusive || report.answer == Answer::Unknown;
+    let is_open = |report: &Report| report.finality(Rollback::NoneOrOrdered) == Finality::Open;
     if live.reports.iter().any(is_open) {
         return DecisionState::Inconclusive;
     }
@@ -242,7 +246,7 @@ fn state(placed: &LocatedDecision, live: &LiveDetails, is_certified: bool) -> De
 fn worst(effects: impl Iterator<Item = Effect>) -> DecisionState {
     let rank = |effect: Effect| match effect {
         Effect::None => (0, DecisionState::None),
-        Effect::Effective => (1, DecisionState::Effective),
+        Effect::Effective | Effect::Unmeasured => (1, DecisionState::Effective),
         Effect::Ineffective => (2, DecisionState::Ineffective),
         Effect::Inconclusive => (3, DecisionState::Inconclusive),
         Effect::Harmful => (4, DecisionState::Harmful),

@@ -37,6 +37,9 @@ const NOT_ROLLED_BACK: &str = "harmful, not rolled back";
 const UNCONFIRMED_HARM: &str = "harmful for too few parties";
 /// The consequence of that for a ban.
 const OWN_BAN_LIFTED: &str = "only their hosts lift the ban";
+/// The cause for a host of a run that has no outcome.
+const LEFT_OUT: &str = "left out, because it never claimed the decision; to run it there, start its \
+                        agent and repeat `quorate run` with --host";
 /// The cause of a void that is no cancellation.
 const REFUSED: &str = "coordinators refused to certify it, because of a veto, a newer fact or their \
                        clocks; if it is still needed, propose it again";
@@ -48,6 +51,22 @@ impl LocatedDecision {
 
     fn has_harm(&self) -> bool {
         self.reports().any(|report| report.effect == Effect::Harmful)
+    }
+
+    /// Says on how many hosts a run has succeeded, and whether that was measured.
+    fn outcome_of_run(&self, has_succeeded: bool) -> String {
+        let hosts = self.decision.proposal.executor.len();
+        let successes = self.reports().filter(|report| report.is_success()).count();
+        let unmeasured = self.reports().filter(|it| it.effect == Effect::Unmeasured).count();
+        let verb = if has_succeeded { "succeeded" } else { "failed: it succeeded" };
+        let mut outcome = format!("{verb} on {successes} of {hosts} hosts");
+        if self.reports().all(|report| report.effect == Effect::Unmeasured || report.is_untouched())
+        {
+            outcome += "; nothing was measured";
+        } else if unmeasured > 0 {
+            outcome += &format!("; nothing was measured on {unmeasured}");
+        }
+        outcome
     }
 
     /// Lists the executors that have not reported.
@@ -134,10 +153,14 @@ impl Context {
         let mut causes = Vec::new();
         let kind = placed.decision.proposal.kind;
         // Only the notes name a promoted member or the copy of a demoted one, or say what the verdict on
-        // a ban has not checked.
+        // a ban has not checked, or what a script has printed.
         let mut shows_notes = matches!(
             kind,
-            Kind::Failover | Kind::ActivateRegion | Kind::UnisolateMember | Kind::BanPeer
+            Kind::Failover
+                | Kind::ActivateRegion
+                | Kind::UnisolateMember
+                | Kind::BanPeer
+                | Kind::Run
         );
         for execution in &mut shown.executions {
             let Ok(agent) = execution.agent.parse::<KeyName>() else { continue };
@@ -177,6 +200,11 @@ impl Context {
             let accepted = AcceptedLoss::of(&placed.decision.proposal);
             shown.outcome = format!("effective, accepted data loss: {accepted}");
         }
+        let has_run =
+            matches!(shown.state(), DecisionState::Effective | DecisionState::Ineffective);
+        if kind == Kind::Run && has_run {
+            shown.outcome = placed.outcome_of_run(shown.state() == DecisionState::Effective);
+        }
         if let Some(cause) = placed.history.cancelled {
             shown.outcome = "cancelled".to_owned();
             causes.insert(0, cause.explain().to_owned());
@@ -211,8 +239,9 @@ impl Context {
         let progress = self.presence.progress(agent, placed.decision.number.get());
         let report = placed.reports().find(|report| report.agent == *agent);
         match report {
-            Some(report) if report.effect == Effect::Effective => None,
+            Some(report) if report.is_success() => None,
             Some(report) => self.recorded_notes(report).await.or(progress),
+            None if placed.history.released => Some(LEFT_OUT.to_owned()),
             None => {
                 let history = &placed.history;
                 let is_over = history.voided || history.abandoned || history.continued_by.is_some();
@@ -228,7 +257,7 @@ impl Context {
     /// Returns the notes of an executor's report, if that is effective.
     async fn effective_notes(&self, placed: &LocatedDecision, agent: &KeyName) -> Option<String> {
         let report = placed.reports().find(|report| report.agent == *agent);
-        self.recorded_notes(report.filter(|it| it.effect == Effect::Effective)?).await
+        self.recorded_notes(report.filter(|it| it.is_success())?).await
     }
 
     /// Returns the adapter's notes from the record that `report` names, if this coordinator has it.

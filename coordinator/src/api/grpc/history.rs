@@ -26,6 +26,8 @@ pub(super) struct DecisionHistory {
     /// Set if the void is a cancellation.
     pub(super) cancelled: Option<CancelCause>,
     pub(super) abandoned: bool,
+    /// Whether a run has ended without the hosts that have no outcome.
+    pub(super) released: bool,
     pub(super) continued_by: Option<DecisionNumber>,
     pub(super) acknowledged: Option<(String, String)>,
 }
@@ -96,8 +98,9 @@ impl DecisionHistory {
             Leaf::Void(void) if void.cluster == decision.cluster => {
                 let refused = void.refused();
                 if void.decision() == Some(decision.number) {
-                    self.voided = true;
-                    self.cancelled = void.cancelled().map(|(_, cause)| cause);
+                    self.released = void.is_release();
+                    self.voided = !self.released;
+                    self.cancelled = void.cancelled().map(|it| it.1).filter(|_| self.voided);
                 }
                 // A continuation that was never certified: this decision holds the slot again.
                 self.continued_by = self.continued_by.filter(|number| Some(*number) != refused);

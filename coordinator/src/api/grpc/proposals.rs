@@ -1,8 +1,14 @@
 //! The `Proposals` service: open, get, list, watch and veto.
 
 use quorate_attest::{
-    id::ProposalId, ladder::Rung, proposal::Proposal, remediation::Kind, signed::Signed,
-    text::Statement as _, vote::Veto,
+    id::ProposalId,
+    ladder::Rung,
+    proposal::Proposal,
+    remediation::Kind,
+    run::{Run, host_of},
+    signed::Signed,
+    text::Statement as _,
+    vote::Veto,
 };
 use quorate_core::{Body, Machine, Novelty, Outcome};
 use quorate_proto::{
@@ -207,13 +213,16 @@ impl Context {
     /// This is no rule of the machine: the agents' lists are neither signed nor replicated.
     fn lacks_executor(&self, proposal: &Proposal) -> Option<Problem> {
         let Proposal { kind, executor, proposer, .. } = proposal;
+        if let Some(run) = Run::of(proposal) {
+            return self.lacks_hosts(&run, executor);
+        }
         let in_force = self.handle.in_force()?;
         // Only the executor's decline moves automation on to a playbook's next step, or to a person.
         let is_automatic_step =
             in_force.charter.agent(proposer).is_some() && matches!(Rung::of(proposal), Ok(Some(_)));
         let unable = |agent| {
             let line = in_force.charter.agent(agent)?;
-            self.presence.cannot_execute(agent, *kind).then(|| line.member.as_str())
+            self.presence.cannot_execute(agent, kind.as_str()).then(|| line.member.as_str())
         };
         let hosts = executor.iter().map(unable).collect::<Option<Vec<_>>>()?.join(", ");
         if hosts.is_empty() || is_automatic_step {
@@ -224,6 +233,23 @@ impl Context {
              agent.toml there and restart the agent, or name another host with --executor"
         );
         Some(Problem::new(ErrorCode::NoExecutor, what).with("kind", kind).with("hosts", hosts))
+    }
+
+    /// Returns the refusal of a run for which too many hosts have said that they lack its action.
+    fn lacks_hosts(&self, run: &Run, executors: &[quorate_attest::id::KeyName]) -> Option<Problem> {
+        let (target, Run { name, ready, .. }) = (run.target(), run);
+        let unable = executors.iter().filter(|agent| self.presence.cannot_execute(agent, &target));
+        let unable = Vec::from_iter(unable.map(host_of));
+        let (able, hosts) = (executors.len() - unable.len(), unable.join(", "));
+        if able >= *ready {
+            return None;
+        }
+        let instead = if able > 0 { "name the others with --host" } else { "check the name" };
+        let what = format!(
+            "{able} of the {ready} hosts that are needed can run {name}: there is no \
+             [adapter.run.{name}] on {hosts}; {instead}, or add that table and restart the agent"
+        );
+        Some(Problem::new(ErrorCode::NoExecutor, what).with("kind", Kind::Run).with("hosts", hosts))
     }
 }
 

@@ -76,7 +76,7 @@ struct Failure {
     time: LogTime,
     /// The action, if it is known.
     proposal: Option<Proposal>,
-    /// `ineffective`, `harmful`, `failed`, `refused`, `cancelled` or `abandoned`.
+    /// `ineffective`, `harmful`, `failed`, `refused`, `cancelled`, `incomplete` or `abandoned`.
     result: &'static str,
     cause: String,
 }
@@ -88,9 +88,10 @@ impl Failure {
                 let report = &outcome.report.statement;
                 let result = match report.effect {
                     Effect::Effective => return None,
+                    Effect::Unmeasured if report.is_success() => return None,
                     Effect::Ineffective => "ineffective",
                     Effect::Harmful => "harmful",
-                    Effect::Inconclusive | Effect::None => "failed",
+                    Effect::Inconclusive | Effect::None | Effect::Unmeasured => "failed",
                 };
                 let cause = format!("{} reports {}", report.agent, report.answer);
                 let (cluster, number, time) = (outcome.cluster, outcome.number, outcome.time);
@@ -99,6 +100,7 @@ impl Failure {
             Leaf::Void(void) => {
                 let number = void.decision()?;
                 let (result, cause) = match void.cancelled() {
+                    Some((_, cause)) if void.is_release() => ("incomplete", cause.explain()),
                     Some((_, cause)) => ("cancelled", cause.explain()),
                     None => ("refused", "the coordinators refused to certify it"),
                 };

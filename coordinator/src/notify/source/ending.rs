@@ -39,7 +39,9 @@ impl Ending {
                 && outcome.report.statement.proposal == id
             {
                 // An executor's newest report counts, but its rollback does not hide the harm.
-                let effect = outcome.report.statement.effect;
+                let report = &outcome.report.statement;
+                let has_failed = report.effect == Effect::Unmeasured && !report.is_success();
+                let effect = if has_failed { Effect::Inconclusive } else { report.effect };
                 let declines = matches!(
                     outcome.report.statement.answer,
                     Answer::RefusedPrecondition | Answer::RefusedStaleFence
@@ -51,6 +53,7 @@ impl Ending {
                 }
             } else if let Leaf::Void(void) = &leaf
                 && void.proposal.id() == id
+                && !void.is_release()
             {
                 let ended = void.cancelled().map(|_| "cancelled");
                 let outcome = ended.or(void.refused().map(|_| "refused"));
@@ -129,6 +132,7 @@ fn worst(effects: &BTreeMap<KeyName, Effect>) -> &'static str {
         (Effect::Ineffective, "ineffective"),
         (Effect::Inconclusive, "failed"),
         (Effect::None, "failed"),
+        (Effect::Unmeasured, "unmeasured"),
         (Effect::Effective, "effective"),
     ];
     let found = words.into_iter().find(|(effect, _)| effects.values().any(|it| it == effect));

@@ -41,8 +41,9 @@ pub(super) fn is_moot(
     let mut observed = scene.machine.state().observations().signed();
     let has_facts = observed.any(|signed| signed.statement.cluster == proposal.cluster);
     let is_up = proposal.target_member().and_then(|it| scene.is_up(&proposal.cluster, &it));
+    let present = proposal.executor.iter().filter(|agent| !is_lost(scene, ledger, proposal, agent));
     (open.is_repair() && is_up != Some(false))
-        || proposal.executor.iter().any(|agent| is_lost(scene, ledger, proposal, agent))
+        || present.count() < proposal.executors_needed()
         || (proposal.kind == Kind::Restart && is_futile_restart(scene, ledger, proposal))
         || (has_facts && blockers.iter().any(|blocker| lasts(blocker, proposal.expires)))
 }

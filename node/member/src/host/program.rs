@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::output::cause_lines;
 pub use self::output::{Output, QUOTED_CHARS_MAX};
 pub use self::session::Session;
-use super::orphan::{ORDER, kill_orphans};
+use super::orphan::{kill_orphans, marks};
 use super::{patience, simulated};
 
 /// The default limit of standard output.
@@ -52,6 +52,8 @@ pub struct Program {
     pub input: Vec<u8>,
     /// The treatment of its standard output.
     pub stdout: Stdout,
+    /// Whether only the end of its standard output is kept, so that no amount of it is an error.
+    pub cuts_output: bool,
     /// Whether it inherits no environment variable from the agent.
     pub clears_environment: bool,
     /// Whether it stays in the agent's process group, so that only the program itself is killed.
@@ -291,7 +293,7 @@ impl Program {
         command
             .args(arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
-            .envs(order.map(|proposal| (ORDER, proposal.to_string())))
+            .envs(order.into_iter().flat_map(marks))
             .stdin(pipe(!self.input.is_empty()))
             .stdout(pipe(self.stdout != Stdout::Ignored))
             .stderr(pipe(self.stdout != Stdout::Ignored))
@@ -318,6 +320,9 @@ impl Program {
         while let count @ 1.. = pipe.read(&mut chunk).await.map_err(CallFailed::Pipe)? {
             if self.stdout != Stdout::Text || kept.len() <= STDOUT_BYTES_MAX {
                 kept.extend_from_slice(&chunk[..count]);
+            }
+            if self.cuts_output {
+                kept.drain(..kept.len().saturating_sub(STDERR_BYTES_MAX));
             }
             if let Stdout::Answer { limit } = self.stdout
                 && kept.len() > limit

@@ -35,7 +35,7 @@ use crate::gate::loss::{can_start_again, read_unless_current};
 use crate::reading::{Forecast, Readings, touch_of};
 use crate::state::arming::NOT_ARMED;
 
-const CONSENT_CHECK: &str = "consent";
+pub(super) const CONSENT_CHECK: &str = "consent";
 
 /// Everything that a preflight uses. Cheap to clone.
 #[derive(Clone)]

@@ -20,7 +20,6 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -28,8 +27,8 @@ use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::measure::Measurer;
 pub use self::measure::left_behind;
+use self::measure::{CONSENT_CHECK, Measurer};
 use self::poll::{Notes, Poller};
 pub use self::requests::check_survivor;
 use crate::execute::Executor;
@@ -111,7 +110,7 @@ impl Preflighter {
     pub async fn run(self, stop: CancellationToken) {
         let (publish, notes) = watch::channel(Notes::default());
         let Poller { adapters, readings, data_dir, .. } = &self.poller;
-        self.link.set_kinds(Kind::ALL.iter().copied().filter(|kind| adapters.of(*kind).is_ok()));
+        self.link.set_kinds(adapters.executable());
         let requested = Box::pin(requests::read_for_proposals(adapters, readings, data_dir));
         let polled = Box::pin(self.poller.run(publish));
         let all = async { tokio::join!(polled, requested, self.check_in(notes)) };
@@ -235,7 +234,10 @@ impl Preflighter {
             }
             Purpose::Opened => self.submit(None, &result, calls),
         }
-        let until = Instant::now() + since.elapsed().max(RETRY_AFTER);
+        // The vote of this host's operator may be the last one, and the decision then waits for this.
+        let awaits_vote = result.statement.unmet().map(|it| it.name.as_str()).eq([CONSENT_CHECK]);
+        let pause = if awaits_vote { Duration::ZERO } else { RETRY_AFTER };
+        let until = Instant::now() + since.elapsed().max(pause);
         jobs.insert(key, Job::Done { until, result });
     }
 

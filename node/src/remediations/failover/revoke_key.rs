@@ -8,21 +8,18 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::Program;
-use quorate_member::primitive::{
-    Action, Measure, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
-};
+use quorate_member::primitive::{Action, Measure, Parameter, Parameters, PrepareRefused, Witness};
 use quorate_member::table::{AdapterConfigError, Table};
-use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use crate::remediations::commands::{self, Checked, Commands, checked};
 use crate::remediations::site::AgentSite;
 
 const OLD: &str = "old-key";
 const NEW: &str = "new-key";
 /// The time limit of one listing outside a preparation.
 const LIST: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_secs(1);
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::RevokeKey],
@@ -51,7 +48,7 @@ pub(crate) fn build(
     table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let read: RevokeTable = table.clone().read()?;
-    Ok(Arc::new(RevokeKey {
+    Ok(commands::adapter(RevokeKey {
         list: Program::configured(site, &table, "list", &read.list)?,
         revoke: Program::configured(site, &table, "revoke", &read.revoke)?,
     }))
@@ -86,21 +83,14 @@ fn missing(action: &Action, now: &Witness) -> Option<&'static str> {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl Adapter for RevokeKey {
+impl Commands for RevokeKey {
+    const IS_AWAITED: bool = true;
+
     fn describe(&self) -> Description {
         Description::not_judging("revoke-key", PARAMETERS.kinds, &[])
     }
 
-    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.measure(action, deadline).await.unwrap_or_default())
-    }
-
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn check(&self, action: &Action, deadline: Duration) -> Result<Checked, PrepareRefused> {
         let old = action.param(OLD).filter(|old| action.param(NEW) != Some(*old));
         let why = "name the key to revoke, which must differ from new-key";
         let old = old.ok_or_else(|| action.refuse_param(OLD, why))?;
@@ -111,37 +101,28 @@ impl Adapter for RevokeKey {
             Some(_) => Ok(format!("{old} is valid")),
             None => Err(format!("{old} is not a valid key: it is mistyped or revoked already")),
         };
-        let preconditions = vec![Precondition::of("key-valid", is_valid)];
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(checked(witness, "key-valid", is_valid))
     }
 
-    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        match self.measure(&prepared.action, LIST).await {
+    async fn command(&self, action: &Action, order: &Order) -> Execution {
+        match self.measure(action, LIST).await {
             Err(why) => Execution::refused(why),
-            Ok(now) if missing(&prepared.action, &now).is_none() => {
+            Ok(now) if missing(action, &now).is_none() => {
                 Execution::new(Answer::AlreadyApplied, "the key is revoked already")
             }
-            Ok(_) => self.revoke.about(&prepared.action).perform(&order.step()).await.into(),
+            Ok(_) => self.revoke.about(action).perform(&order.step()).await.into(),
         }
     }
 
-    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> MeasuredEffect {
-        let wait = Wait::at_most(deadline.saturating_sub(LIST), POLL);
-        loop {
-            let (effect, after, difference) = match self.measure(&prepared.action, LIST).await {
-                Ok(now) => match missing(&prepared.action, &now) {
-                    None => (Effect::Effective, now, "the old key is no longer valid".to_owned()),
-                    Some(why) => (Effect::Ineffective, now, why.to_owned()),
-                },
-                Err(why) => (Effect::Inconclusive, Witness::default(), why),
-            };
-            if effect == Effect::Effective || !wait.again().await {
-                return MeasuredEffect { effect, after, difference };
-            }
-        }
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused("a revocation has no rollback")
+    async fn verify(&self, prepared: &Prepared, limit: Duration) -> MeasuredEffect {
+        let after = match self.measure(&prepared.action, limit.min(LIST)).await {
+            Ok(after) => after,
+            Err(why) => return MeasuredEffect::unmeasured(why),
+        };
+        let (effect, difference) = match missing(&prepared.action, &after) {
+            None => (Effect::Effective, "the old key is no longer valid"),
+            Some(why) => (Effect::Ineffective, why),
+        };
+        MeasuredEffect { effect, after, difference: difference.to_owned() }
     }
 }

@@ -398,8 +398,9 @@ impl Monitor {
     /// Returns whether a decision awaits this agent and is cancelled if the agent seems silent.
     fn may_be_cancelled(&self) -> bool {
         let view = self.view.borrow().clone();
-        view.order_for(&self.cluster, &self.name).is_some()
-            && view.history().is_some_and(|history| history.may_cancel(&self.cluster))
+        view.order_for(&self.cluster, &self.name).is_some_and(|slot| {
+            slot.kind == Kind::Run || view.history().is_some_and(|it| it.may_cancel(&self.cluster))
+        })
     }
 
     /// Signs the facts that are due and hands them to every coordinator.

@@ -170,14 +170,18 @@ impl Charter {
             || self.has_enough_operators(operators, 1)
     }
 
-    /// Returns whether a ban or unban goes on although the executors `absent` cannot take part. With
-    /// parties it does if they belong to at most f parties, and another executor remains.
+    /// Returns whether an action goes on although the executors `absent` cannot take part. A `run` does
+    /// while enough hosts remain. With parties, a ban or unban does if the absent belong to at most f
+    /// parties, and another executor remains.
     pub fn can_lack_executors<'a>(
         &self,
         proposal: &Proposal,
         absent: impl IntoIterator<Item = &'a KeyName>,
     ) -> bool {
         let absent: BTreeSet<&KeyName> = absent.into_iter().collect();
+        if proposal.kind == crate::remediation::Kind::Run {
+            return proposal.executor.len() >= proposal.executors_needed() + absent.len();
+        }
         proposal.kind.changes_bans()
             && self.has_parties()
             && proposal.executor.iter().any(|agent| !absent.contains(agent))

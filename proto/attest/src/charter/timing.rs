@@ -4,10 +4,10 @@ use super::Charter;
 use crate::id::ClusterId;
 use crate::log_time::Span;
 use crate::proposal::Proposal;
-use crate::remediation::Class;
+use crate::remediation::{Class, Kind};
 
-/// The parameter that lengthens an irreversible decision's start window by the estimated work, in
-/// milliseconds.
+/// The parameter that lengthens the start window of an irreversible decision or a `run` by the estimated
+/// work, in milliseconds.
 pub const WORK_PARAM: &str = "work-ms";
 
 /// The most that [`WORK_PARAM`] adds: one day.
@@ -52,7 +52,7 @@ impl Charter {
     /// Returns whether the proposal's expiry limits only when it is decided, so that its decision gets
     /// the whole start window however late the votes come.
     pub fn keeps_start_window(&self, proposal: &Proposal) -> bool {
-        proposal.kind.class() == Class::Irreversible && self.is_v2()
+        proposal.kind.class() == Class::Irreversible && self.is_v2() || proposal.kind == Kind::Run
     }
 
     /// Returns how long after its not-before a decision on `proposal` may start at most. One that may

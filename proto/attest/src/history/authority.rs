@@ -66,6 +66,9 @@ pub fn judge_proposal(
     }
     validate_target(charter, proposal)?;
     validate_params(charter, proposal)?;
+    if kind == Kind::Run {
+        charter.check_run(proposal)?;
+    }
     if kind == Kind::Abandon {
         if !matches!(proposal.target(), Target::Decision(_)) {
             return Err(LeafRefused::NothingToAbandon { holder: None });

@@ -87,6 +87,7 @@ impl History {
         }
         let Leaf::Void(void) = leaf else { return false };
         void.refused() == Some(action.first)
+            || void.is_release()
             || void.cancelled().is_some_and(|(_, cause)| cause == CancelCause::Expired)
     }
 }

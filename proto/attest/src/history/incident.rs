@@ -326,7 +326,10 @@ impl Incidents {
                 last.harmed = true;
                 last.worst = AttemptEnd::Failed;
             }
-            Effect::Inconclusive | Effect::None => last.worst = AttemptEnd::Failed,
+            Effect::Unmeasured if outcome.report.statement.is_success() => {}
+            Effect::Inconclusive | Effect::None | Effect::Unmeasured => {
+                last.worst = AttemptEnd::Failed;
+            }
         }
         if freed {
             let end = incident.last.worst;

@@ -45,6 +45,9 @@ impl History {
         if report.proposal != slot.proposal {
             return differs("proposal");
         }
+        if report.effect == Effect::Unmeasured && slot.kind != Kind::Run {
+            return differs("effect");
+        }
         let lookup = |line: &SignatureLine| {
             self.charter.agent_of_line(line).filter(|key| *key.name() == agent)
         };
@@ -57,7 +60,7 @@ impl History {
         }
         match report.finality(slot.rollback_state()) {
             Finality::Open => return Err(LeafRefused::NotTerminal { agent, number }),
-            Finality::Terminal if report.effect == Effect::Effective => {
+            Finality::Terminal if report.is_success() => {
                 let declares = matches!(slot.kind, Kind::DeclareDead | Kind::RestoreBackup);
                 let beside = self.charter.agent(&agent).map(|agent| &agent.member);
                 if let Some(survivor) = history.standing.survivor.as_mut()

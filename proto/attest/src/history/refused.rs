@@ -117,6 +117,9 @@ pub enum LeafRefused {
     /// An invalid or missing time to live.
     #[error("the time to live of {kind} must be one `param ttl-ms <milliseconds>` above 0")]
     TimeToLive { kind: Kind },
+    /// R24: an invalid text of the kind `run`.
+    #[error(transparent)]
+    Run(#[from] crate::run::RunInvalid),
     /// R8: the continued decision does not hold the slot.
     #[error("decision {found} does not hold the slot and cannot be continued")]
     NotContinuable { found: DecisionNumber },

@@ -41,7 +41,8 @@ impl History {
         if let Some(number) = self.cancelled_by(void) {
             let is_it =
                 history.slot().is_some_and(|it| it.token.number == number && it.proposal == id);
-            if !is_it || !self.may_cancel(&void.cluster) {
+            let may_end = if void.is_release() { Self::may_release } else { Self::may_cancel };
+            if !is_it || !may_end(self, &void.cluster) {
                 return Err(LeafRefused::NotCancellable { number });
             }
             let last_before = self.action(&void.cluster).and_then(|action| action.last_before);

@@ -48,12 +48,15 @@ pub enum CancelCause {
     OperatorsFirst,
     /// Its start window ended.
     Expired,
+    /// Some hosts of a `run` have reported, and it is cancelled only for the rest (rules version 5).
+    RestUnclaimed,
 }
 
 words!(CancelCause {
     ExecutorSilent => "executor-silent",
     OperatorsFirst => "operators-first",
     Expired => "expired",
+    RestUnclaimed => "rest-unclaimed",
 });
 
 impl CancelCause {
@@ -71,6 +74,10 @@ impl CancelCause {
             Self::Expired => {
                 "no executor claimed it within its start window; check the executors' logs, then \
                  propose the action again"
+            }
+            Self::RestUnclaimed => {
+                "the hosts without a report never claimed it, and were left out; to run it there, \
+                 start their agents and repeat `quorate run` with --host"
             }
         }
     }
@@ -122,6 +129,11 @@ impl Void {
         let (number, cause) = self.detail.as_str().strip_prefix("cancelled ")?.split_once(' ')?;
         let cancelled = (number.parse().ok()?, cause.parse().ok()?);
         (self.cause == VoidCause::Superseded).then_some(cancelled)
+    }
+
+    /// Returns whether it only frees the slot of a `run`, whose decision and reports stand.
+    pub fn is_release(&self) -> bool {
+        matches!(self.cancelled(), Some((_, CancelCause::RestUnclaimed)))
     }
 
     /// Returns the refused or cancelled decision that this void ends; `None` if it ends an open

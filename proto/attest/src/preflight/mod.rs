@@ -14,7 +14,7 @@ use crate::log_time::{LogTime, Span};
 pub use crate::loss::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::number::Epoch;
 use crate::proposal::Proposal;
-use crate::remediation::Class;
+use crate::remediation::{Class, Kind};
 use crate::signed::{Signatures, Signed};
 use crate::text::{
     Repeat, Statement, TextError, TextReader, TextWriter, UnknownWord, borsh_as_text, or_word,
@@ -40,9 +40,11 @@ pub const REQUEST_CHECK: &str = "request";
 pub const FALLEN_CHECK: &str = "fallen-survivor";
 
 /// Returns whether `charter` requires a passing preflight before `proposal` is decided: it is
-/// irreversible, or it asks the operators to accept a loss, which they must see before they vote.
+/// irreversible or a `run`, or it asks the operators to accept a loss, which they must see before
+/// they vote.
 pub fn is_required(charter: &Charter, proposal: &Proposal) -> bool {
     charter.is_v2() && proposal.kind.class() == Class::Irreversible
+        || proposal.kind == Kind::Run
         || charter.needs_operators_for_loss(proposal)
 }
 

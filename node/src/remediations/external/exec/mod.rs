@@ -242,8 +242,8 @@ impl ExecAdapter {
         let after = witness_of(answered.witness);
         let (effect, difference) = match answered.effect.parse::<Effect>() {
             Ok(Effect::Effective) => changes::shown(before, &after, measured, answered.difference),
-            Ok(effect) => (effect, answered.difference),
-            Err(_) => {
+            Ok(effect) if effect != Effect::Unmeasured => (effect, answered.difference),
+            Ok(_) | Err(_) => {
                 (Effect::Inconclusive, format!("the effect {:?} is not valid", answered.effect))
             }
         };

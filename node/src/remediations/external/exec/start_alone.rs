@@ -194,7 +194,7 @@ impl StartAlone for ByFlag {
             Effect::Effective => None,
             Effect::Ineffective | Effect::None => Some(Flaw::Unfit(difference.clone())),
             Effect::Harmful => Some(Flaw::Lost(difference.clone())),
-            Effect::Inconclusive => Some(Flaw::Silent(difference.clone())),
+            Effect::Inconclusive | Effect::Unmeasured => Some(Flaw::Silent(difference.clone())),
         };
         Seen { measures: after, flaw, fact: Some(difference), ..Seen::default() }
     }

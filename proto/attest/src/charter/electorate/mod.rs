@@ -90,7 +90,9 @@ impl Electorate {
         let policy = charter.policy(cluster, class)?;
         let mut observers: BTreeMap<Voice, BTreeSet<KeyName>> = BTreeMap::new();
         let mut targeted = observers.clone();
-        let lines = charter.observers(cluster).filter(|_| kind.has_probe());
+        let agents_vote =
+            kind.has_probe() || kind == Kind::Run && crate::mutant::is("agents-approve-a-run");
+        let lines = charter.observers(cluster).filter(|_| agents_vote);
         let lines = lines.filter(|line| !out.contains(&line.member));
         let operators = charter.operator.iter().map(|line| line.key.name());
         if charter.has_parties() {

@@ -1,0 +1,155 @@
+//! `quorate run`: leads through the decision to run a named action on some hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use quorate_attest::charter::Charter;
+use quorate_attest::id::ClusterId;
+use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
+use quorate_attest::run::{self, Run, RunInvalid, host_of};
+use quorate_ops::failure::Failure;
+use quorate_ops::guide::intent::Intent;
+use quorate_ops::guide::propose::propose;
+use quorate_ops::guide::vote::resume;
+use quorate_ops::proposal::executors::tombstoned;
+use quorate_ops::proposal::fetch;
+use quorate_ops::session::Session;
+use quorate_proto::error_code::ErrorCode;
+
+use super::proposal::guide::{self, Guiding};
+use crate::env::Env;
+use crate::exit::CommandResult;
+
+/// Arguments of `run`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  quorate run deploy version=1.4.2
+  quorate run rotate-logs --host n3,n1,n2 --in-turn --confirm
+  quorate run restart-chain height=1200 --ready 3 --end-halt --reason 'fixed release'
+
+Each host maps NAME to its own commands in [adapter.run.NAME], and gives them each value as the
+variable QUORATE_PARAM_KEY. The values are public in the log, so pass no secret. While the proposal
+is open, the same command by another operator approves it.")]
+pub(crate) struct RunArgs {
+    /// The action's name
+    name: String,
+    /// The values for its commands
+    #[arg(value_name = "KEY=VALUE")]
+    values: Vec<String>,
+    /// The hosts that run it [default: all]
+    #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
+    hosts: Vec<String>,
+    /// How many of their checks must pass before any host acts [default: all]
+    #[arg(long, value_name = "N")]
+    ready: Option<usize>,
+    /// Act one host after the other, in the order of --host, and stop at the first failure
+    #[arg(long)]
+    in_turn: bool,
+    /// End the halt on each host whose check passes
+    #[arg(long)]
+    end_halt: bool,
+    /// The cluster or group of hosts; optional if there is only one
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterId>,
+    /// The reason, in any language, up to 1,000 characters [default: run NAME]
+    #[arg(long, value_name = "SENTENCE")]
+    reason: Option<String>,
+    #[command(flatten)]
+    guiding: Guiding,
+}
+
+pub(crate) async fn run(args: RunArgs, env: &Env) -> CommandResult {
+    Box::pin(lead(&args, env)).await.map_err(guide::with_next_step)
+}
+
+async fn lead(args: &RunArgs, env: &Env) -> CommandResult {
+    let mut run = Run {
+        name: args.name.clone(),
+        values: values(&args.values)?,
+        ready: 1,
+        turns: Vec::new(),
+        ends_halt: args.end_halt,
+    };
+    // A mistyped name or value needs no coordinator.
+    run.params().map_err(|why| invalid(&why))?;
+    let session = env.session()?;
+    let charter = session.charter().await?;
+    let cluster = guide::cluster(&session, args.cluster.as_ref(), &charter)?;
+    let hosts = hosts(&args.hosts, &session, &charter, &cluster).await?;
+    run.ready = args.ready.unwrap_or(hosts.len());
+    if args.in_turn {
+        run.turns.clone_from(&hosts);
+    }
+    run.check_hosts(hosts.iter().map(String::as_str)).map_err(|why| invalid(&why))?;
+
+    let submit = args.guiding.submission();
+    let named = BTreeSet::from_iter(hosts.iter().map(String::as_str));
+    let others = guide::find_all(&session, &cluster, Kind::Run).await?;
+    for found in others.iter().filter(|it| it.target == run.target()) {
+        let (text, _) = fetch(&session, &found.id).await?;
+        if Run::of(&text).as_ref() == Some(&run)
+            && named == text.executor.iter().map(host_of).collect()
+        {
+            return Box::pin(resume(&session, found, &submit, env)).await;
+        }
+        let other = crate::view::short(&found.id);
+        env.printer.explain(format!(
+            "warning: proposal {other} runs {} too, with other values, hosts or options",
+            run.name
+        ));
+    }
+    let reason = args.reason.clone().unwrap_or_else(|| format!("run {}", run.name));
+    let mut intent = Intent::new(Kind::Run, run.target(), &cluster, &reason);
+    let typed = |param: &Param| param.to_string().replacen(' ', "=", 1);
+    intent.params = run.params().map_err(|why| invalid(&why))?.iter().map(typed).collect();
+    intent.executors = hosts;
+    propose(intent, &submit, env).await
+}
+
+fn invalid(why: &RunInvalid) -> Failure {
+    Failure::usage(format!("cannot propose this run: {why}"))
+}
+
+/// Reads the arguments `KEY=VALUE`. A message never quotes a value.
+fn values(typed: &[String]) -> Result<BTreeMap<String, String>, Failure> {
+    let mut values = BTreeMap::new();
+    for (pair, position) in typed.iter().zip(1_usize..) {
+        let wrong = |why: &str| Failure::usage(format!("value {position}: {why}"));
+        let (key, value) = pair.split_once('=').ok_or_else(|| wrong("write it as KEY=VALUE"))?;
+        let key = run::key(key).map_err(|why| wrong(&why.to_string()))?;
+        if values.insert(key.clone(), value.to_owned()).is_some() {
+            return Err(wrong(&format!("{key} is given twice; leave one out")));
+        }
+    }
+    Ok(values)
+}
+
+/// Returns the typed hosts, or else all that are not declared dead.
+async fn hosts(
+    typed: &[String],
+    session: &Session,
+    charter: &Charter,
+    cluster: &ClusterId,
+) -> Result<Vec<String>, Failure> {
+    if typed.is_empty() {
+        // A silent host is named too, so that no run leaves one out unless its voters say so.
+        let dead = tombstoned(session, cluster).await?;
+        let alive = charter.agents(cluster).filter(|line| !dead.contains(&line.member));
+        return Ok(alive.map(|line| host_of(line.key.name()).to_owned()).collect());
+    }
+    let known = Vec::from_iter(charter.agents(cluster).map(|line| host_of(line.key.name())));
+    for (at, host) in typed.iter().enumerate() {
+        if !known.contains(&host.as_str()) {
+            let why = format!("there is no host {host:?}; the hosts are {}", known.join(", "));
+            return Err(Failure::usage(why).known_as(ErrorCode::UnknownTarget).with("name", host));
+        }
+        if typed[..at].contains(host) {
+            return Err(Failure::usage(format!(
+                "--host names {host} twice; a host acts only once"
+            )));
+        }
+    }
+    Ok(typed.to_vec())
+}
