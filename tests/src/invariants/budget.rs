@@ -146,6 +146,7 @@ impl Budget {
                 false
             }
             ("restart", _) => proposal.params("crashed").any(|it| it == "yes"),
+            ("resume", _) => true,
             ("unisolate-member", _) => self.exempt.contains(&join),
             ("ban-peer", _) => {
                 self.banned.insert(format!("{cluster} {target}"));

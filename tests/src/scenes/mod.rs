@@ -45,6 +45,7 @@ mod foreign_orders;
 mod forgery;
 mod former_host;
 mod gates;
+mod halts;
 mod hosts_off;
 mod interrupted;
 mod invented_host;
@@ -239,6 +240,7 @@ pub const ALL: &[Scene] = &[
     scene("first-start", "a cluster is founded at the second attempt, and once more", starts::first),
     scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
     scene("start-holds", "an agent decides whether to hold, release or start its member for a start", start_holds::play),
+    scene("halts", "an agent decides whether a halt or an operator's hold goes on", halts::play),
     scene("losses", "a declaration is weighed and voted on older, emptied or exchanged disks", losses::play),
     scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
     scene("failed-declaration",

@@ -9,6 +9,8 @@ use quorate_tests::seed::Seed;
 use quorate_tests::{binary, wait};
 use serde_json::Value;
 
+use crate::slot::propose;
+
 const WITHIN: Duration = Duration::from_secs(60);
 
 struct HoldRig {
@@ -84,6 +86,14 @@ impl HoldRig {
         assert!(text.contains("reason the rack burns"), "{text}");
     }
 
+    /// Lets two operators decide `kind` for the whole cluster, and asserts that it is effective.
+    fn decide(&self, kind: &str) {
+        let target = format!("cluster:{}", self.deployment.cluster);
+        let id = propose(&self.deployment, &[kind, &target]);
+        drop(self.deployment.stdout("o1", &["vote", "approve", &id]));
+        drop(self.deployment.stdout("o2", &["vote", "approve", &id, "--wait"]));
+    }
+
     fn runs(&self) -> bool {
         let pid = self.deployment.members["n3"].pid();
         let state = pid.and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/stat")).ok());
@@ -97,6 +107,36 @@ impl HoldRig {
 
 fn json(bytes: &[u8]) -> Value {
     serde_json::from_slice(bytes).unwrap_or(Value::Null)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_halt_outlasts_its_agent_and_a_release_and_a_resume_leaves_an_operators_hold() {
+    let mut held = HoldRig::start().await;
+    held.decide("halt");
+    assert!(!held.runs());
+    held.gate_says(Some(7), Some("halted")).await;
+    held.hold().await;
+    assert_eq!(held.asked(&["agent", "release", "--wait=60s"]).await["progress"], "free");
+    held.gate_says(Some(7), Some("halted")).await;
+
+    // After a boot, a manager without a gate may start the member before its agent.
+    held.agent().kill();
+    let member = held.deployment.members.get_mut("n3").expect("n3");
+    member.process.start();
+    let pid = member.process.pid().expect("it runs");
+    std::fs::write(&member.pid_file, format!("{pid}\n")).expect("pid file");
+    held.agent().start();
+    wait::until("it is stopped again", WITHIN, async || (!held.runs()).then_some(())).await;
+
+    held.hold().await;
+    held.decide("resume");
+    for name in ["n1", "n2"] {
+        held.deployment.member_answers(name, WITHIN).await;
+    }
+    assert!(!held.runs());
+    held.gate_says(Some(7), Some("held")).await;
+    held.asked(&["agent", "release", "--wait=60s"]).await;
+    held.gate_says(Some(0), None).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

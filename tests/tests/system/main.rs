@@ -13,6 +13,7 @@ mod etcd_split_brain;
 mod findings;
 mod fleet;
 mod gate;
+mod halt;
 mod idle;
 mod large;
 mod leader_kill;

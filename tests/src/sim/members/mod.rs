@@ -313,8 +313,7 @@ impl Run {
             return;
         }
         let answer = self.gates.ask(&mut self.sim, member, |it| gate::ask_hold(it, "maintenance"));
-        // A hold for a start ends by itself.
-        if answer.is_ok_and(|it| it.hold.is_some_and(|hold| !hold.is_for_start())) {
+        if answer.is_ok_and(|it| it.hold.is_some()) {
             self.count("hold", member);
             self.host(member).held = Some(self.stage.now());
             self.later(member, Cure::Release);

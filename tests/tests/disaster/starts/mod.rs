@@ -30,3 +30,9 @@ fn a_restart_that_was_decided_before_the_hold_does_not_block_a_cold_start() {
 fn a_cold_start_on_older_disks_states_its_loss_and_needs_a_second_operator() {
     run("older");
 }
+
+#[test]
+#[ignore = "two minutes; needs python3 and jq"]
+fn a_resume_makes_the_cold_start_and_a_hold_during_a_start_outlasts_it() {
+    run("halt");
+}
