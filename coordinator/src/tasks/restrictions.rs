@@ -32,10 +32,11 @@ use crate::{
 };
 
 /// The kinds that begin or end a restriction.
-const KINDS: [Kind; 7] = [
+const KINDS: [Kind; 8] = [
     Kind::Halt,
     Kind::Quiesce,
     Kind::Resume,
+    Kind::Run,
     Kind::IsolateMember,
     Kind::UnisolateMember,
     Kind::Failover,
@@ -175,17 +176,18 @@ impl Action {
     }
 
     /// Applies one executor's effective report on a mode. A halt or resume replaces the earlier modes of
-    /// its name on that executor.
+    /// its name on that executor, and a `run` ends its halts.
     fn switch(&self, report: &Report, in_force: &mut Vec<Restriction>) {
         let (kind, mode) = (self.proposal.kind, self.param("mode").map(str::to_owned));
         in_force.retain_mut(|it| {
             let is_same = mode.is_none() || it.mode.is_none() || it.mode == mode;
-            if is_same && (kind != Kind::Quiesce || it.is_quiesce()) {
+            let stays = if it.is_quiesce() { kind == Kind::Run } else { kind == Kind::Quiesce };
+            if is_same && !stays {
                 it.agents.retain(|agent| *agent != report.agent);
             }
             !it.is_mode() || !it.agents.is_empty()
         });
-        if kind == Kind::Resume || self.is_rollback {
+        if matches!(kind, Kind::Resume | Kind::Run) || self.is_rollback {
             return;
         }
         let began = report.started.unwrap_or(report.finished);
@@ -253,6 +255,7 @@ impl Cluster {
             in_force.retain(|it| !it.isolates(action.proposal.target.as_str()));
         } else if matches!(kind, Kind::Halt | Kind::Quiesce | Kind::Resume)
             && report.effect == Effect::Effective
+            || action.proposal.ends_halt() && !report.is_untouched()
         {
             action.switch(report, in_force);
         }

@@ -17,6 +17,7 @@ mod before;
 mod claim;
 mod consent;
 mod crashed;
+mod end_halt;
 mod hosts_off;
 mod judge;
 mod original;

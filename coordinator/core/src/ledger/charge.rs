@@ -12,6 +12,8 @@
 //! | a view change at some height | a view change at that height on each other member |
 //! | a ban that may be in force (version 3) | an unban of its target |
 //! | a storm (version 4) | the start of a crashed member |
+//! | any state (version 5) | a `resume` |
+//! | a halt of the cluster | a `run` that ends it |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -133,7 +135,7 @@ impl Ledger {
         if self.charter().starts_crashed(proposal) && !mutant::is("crashed-start-is-charged") {
             return true;
         }
-        if self.lifts_a_ban(proposal) {
+        if self.lifts_a_ban(proposal) || self.lifts_a_halt(proposal) {
             return true;
         }
         let (cluster, kind) = (&proposal.cluster, proposal.kind);
@@ -152,6 +154,14 @@ impl Ledger {
         view_change(proposal).zip(stall).is_some_and(|((height, member), (stalled, tried))| {
             height == *stalled && (!tried.contains(&member) || mutant::is("view-changes-are-free"))
         })
+    }
+
+    /// Returns whether an action ends a halt, which has paid for both. A `run` can do more than that, so it
+    /// pays unless a halt is in force.
+    fn lifts_a_halt(&self, proposal: &Proposal) -> bool {
+        let is_free = proposal.kind == Kind::Resume
+            || proposal.ends_halt() && self.history.has_halt(&proposal.cluster);
+        is_free && self.charter().is_v5()
     }
 
     /// Returns whether the rules count an action as the return of an isolated member.

@@ -47,6 +47,9 @@ impl Restriction {
         if self.cluster != later.cluster || self.proposal == later.proposal {
             return false;
         }
+        if later.action.kind == Kind::Run {
+            return self.action.kind == Kind::Halt;
+        }
         if self.action.kind == Kind::IsolateMember {
             let member = |it: &Self| charter.member_named(&it.cluster, &it.action.target);
             let is_same = self.action.target == later.action.target
@@ -111,7 +114,7 @@ impl Imposed {
             action.kind,
             Kind::IsolateMember | Kind::UnisolateMember | Kind::RemoveMember | Kind::Readmit
         );
-        if !concerns_isolation && !is_mode(action.kind) {
+        if !concerns_isolation && !is_mode(action.kind) && !decision.proposal.ends_halt() {
             return;
         }
         let lasts = DURATION_PARAMS.iter().find_map(|key| action.param(key)?.parse::<Span>().ok());
@@ -145,7 +148,7 @@ impl Imposed {
         // Each host has its own modes, but one that was away must not halt a cluster that has resumed.
         let resumes_all =
             kind == Kind::Resume && known.action.target.as_str().starts_with("cluster:");
-        let is_own_mode = is_mode(kind) && !resumes_all;
+        let is_own_mode = is_mode(kind) && !resumes_all || kind == Kind::Run;
         for it in Arc::make_mut(&mut self.0).iter_mut().filter(|_| is_done) {
             if imposes && it.proposal == known.proposal {
                 it.agents.insert(report.agent.clone());

@@ -94,6 +94,13 @@ pub struct LeftAlone {
     pub removed_in: Option<IncidentId>,
 }
 
+impl LeftAlone {
+    /// Returns whether it is a halt whose `target` is no single member, and which so covers the whole cluster.
+    fn is_wide_halt(&self, target: &Word) -> bool {
+        self.removed_in.is_some() && !target.as_str().starts_with("member:")
+    }
+}
+
 /// The way an action left the slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Exit {
@@ -171,10 +178,15 @@ impl History {
     ) -> Option<&LeftAlone> {
         let all = &self.v2.aftermaths.now.get(cluster)?.left_alone;
         let applies = |found: &&LeftAlone| found.removed_in.as_ref() != Some(incident);
-        // A halt that names no single member covers the whole cluster.
-        let wide = all.iter().filter(|(of, _)| !of.as_str().starts_with("member:"));
-        let halted = wide.map(|(_, found)| found).filter(|found| found.removed_in.is_some());
+        let halted =
+            all.iter().filter(|(of, found)| found.is_wide_halt(of)).map(|(_, found)| found);
         all.get(target).into_iter().chain(halted).find(applies)
+    }
+
+    /// Returns whether a halt that names no single member has begun, and no decision has ended it.
+    pub fn has_halt(&self, cluster: &ClusterId) -> bool {
+        let mut all = self.v2.aftermaths.now.get(cluster).into_iter().flat_map(|it| &it.left_alone);
+        all.any(|(target, found)| found.is_wide_halt(target))
     }
 
     /// Returns the action in the slot, unless it was decided under version 1.
@@ -252,6 +264,10 @@ impl History {
             }
             aftermath.end(Exit::Started, &mut after.standing);
         } else if decision.continues.is_none() {
+            // A host that takes no part stays halted, and its agent starts nothing.
+            if decision.proposal.ends_halt() {
+                aftermath.left_alone.retain(|target, found| !found.is_wide_halt(target));
+            }
             aftermath.action = Some(self.begin(aftermath, decision, &before.standing));
         } else if let Some(action) = &mut aftermath.action {
             // Every executor reports again under the new number.
