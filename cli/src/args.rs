@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_ops::deployment::check_count;
 use quorate_ops::guide::submission;
 use quorate_proto::pb::v1::Expectations;
 
@@ -231,8 +232,5 @@ impl Submission {
 }
 
 pub(crate) fn parse_count(text: &str) -> Result<u16, String> {
-    match text.parse() {
-        Ok(count @ (3 | 4 | 5 | 7)) => Ok(count),
-        Ok(_) | Err(_) => Err("a quorum has 3, 4, 5 or 7 coordinators".to_owned()),
-    }
+    check_count(text.parse().unwrap_or(0)).map_err(str::to_owned)
 }

@@ -122,7 +122,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         upgrade deployment join proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment background local join proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (

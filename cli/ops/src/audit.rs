@@ -72,6 +72,19 @@ pub async fn export_to(
     Ok(head.size)
 }
 
+/// Verifies the log that the coordinators serve, up to its latest certified head, in bounded memory.
+/// The results of `on_leaf` are valid only if this function succeeds.
+pub async fn verify_served(
+    session: &Session,
+    root: Root,
+    mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
+) -> Result<VerifiedExport, Failure> {
+    let refused = |error: ExportRefused| bad_entry(Path::new("the served log"), &error);
+    let mut verifier = ExportVerifier::new(root);
+    export_to(session, &mut |bytes| verifier.push(bytes, &mut on_leaf).map_err(refused)).await?;
+    verifier.finish(latest()?).map_err(refused)
+}
+
 /// Opens a file to verify; `-` is standard input.
 pub fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
     if path.as_os_str() == "-" {

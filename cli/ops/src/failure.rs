@@ -80,7 +80,7 @@ local_reasons! {
         "the coordinator is still reading its log, or did not answer; repeat the command";
     NotServed = "NOT_SERVED", Error,
         "the address is not a coordinator's client port, or that coordinator runs an older release";
-    PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
+    PortBusy = "PORT_BUSY", Error, "a port that the demo or `up` needs is taken";
     RecoveryRefused = "RECOVERY_REFUSED", Precondition,
         "this host or this plan does not allow that step of `recover`; the message says why";
     ServerFailed = "SERVER_FAILED", Error, "a server could not start, or a fault stopped it";

@@ -5,12 +5,14 @@
 //! commands take a console.
 //!
 //! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`],
-//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`], [`join`], [`proposal`],
+//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`],
+//! [`background`], [`local`], [`join`], [`proposal`],
 //! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
 
 pub mod advice;
 pub mod amendment;
 pub mod audit;
+pub mod background;
 pub mod backup;
 pub mod checklist;
 pub mod clock;
@@ -25,6 +27,7 @@ pub mod guide;
 pub mod hosts;
 pub mod incarnation;
 pub mod join;
+pub mod local;
 pub mod mailbox;
 pub mod permit;
 pub mod proposal;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,6 +28,13 @@ use crate::{files, tls};
 /// The time in which a host that is believed to be lost must accept a TCP connection. Its kernel does
 /// that within a round trip, however busy the host is.
 pub(crate) const ACCEPT_WITHIN: Duration = Duration::from_millis(500);
+
+/// The file that describes a deployment on one machine.
+pub(crate) const LOCAL_FILE: &str = "quorate.toml";
+/// The folder beside that file in which `quorate up` keeps the deployment.
+pub(crate) const LOCAL_STATE: &str = ".quorate";
+/// The name of the client's configuration file.
+pub const CLIENT_CONFIG: &str = "config.toml";
 
 /// The caller's connection options.
 #[derive(Debug, Clone)]
@@ -76,6 +84,8 @@ pub struct Context {
     pub(crate) keys: BTreeMap<String, PathBuf>,
     /// The folder of the client's configuration file, if a context of it is used.
     pub folder: Option<PathBuf>,
+    /// Whether the file was found in the working directory, and not chosen by the user.
+    pub is_found_here: bool,
     /// The coordinators learned since the file was written; not with explicit endpoints.
     learned: Option<DirectoryCache>,
     /// The configured coordinators that were reported as removed.
@@ -94,9 +104,11 @@ impl Context {
     /// # Errors
     /// The file is unreadable, the context does not exist, or an endpoint is malformed.
     pub fn of(options: &Options) -> Result<Self, Failure> {
-        let mut context = match file_of(options) {
-            Some((path, is_asked)) => from_file(&path, is_asked, options.context.as_deref())?,
-            None => Self::default(),
+        let name = options.context.as_deref();
+        let mut context = match (file_here(options), file_of(options)) {
+            (Some(path), _) => Self { is_found_here: true, ..from_file(&path, true, name)? },
+            (None, Some((path, is_asked))) => from_file(&path, is_asked, name)?,
+            (None, None) => Self::default(),
         };
         if !options.endpoints.is_empty() {
             context.endpoints = endpoints(&options.endpoints)?;
@@ -152,7 +164,18 @@ fn file_of(options: &Options) -> Option<(PathBuf, bool)> {
     let home = std::env::var_os("XDG_CONFIG_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config")))?;
-    Some((home.join("quorate").join("config.toml"), false))
+    Some((home.join("quorate").join(CLIENT_CONFIG), false))
+}
+
+/// Returns the client's file that `quorate up` has written in the working directory. Whatever the user
+/// has configured comes first, and a folder that others could have written does not count.
+fn file_here(options: &Options) -> Option<PathBuf> {
+    let is_configured = !options.endpoints.is_empty()
+        || file_of(options).is_some_and(|(path, is_asked)| is_asked || path.exists());
+    let folder = Path::new(LOCAL_STATE);
+    let found = folder.metadata().ok().filter(|_| !is_configured)?;
+    let is_own = found.uid() == rustix::process::geteuid().as_raw() && found.mode() & 0o077 == 0;
+    Some(folder.join(CLIENT_CONFIG)).filter(|path| is_own && path.is_file())
 }
 
 fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context, Failure> {
@@ -185,6 +208,7 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
             })
             .collect(),
         folder: Some(folder.to_owned()),
+        is_found_here: false,
         learned: None,
         removed: Vec::new(),
     })
@@ -217,10 +241,13 @@ impl Session {
     pub fn open(options: &Options) -> Result<Self, Failure> {
         let context = Context::of(options)?;
         if context.endpoints.is_empty() {
-            return Err(Failure::config("no coordinators are configured").help(
+            let help = if Path::new(LOCAL_FILE).exists() {
+                "quorate up"
+            } else {
                 "use --endpoints 1=HOST:7700,… --identity DIR, or set QUORATE_CONFIG to the \
-                     config.toml from `quorate init`",
-            ));
+                 config.toml from `quorate init`"
+            };
+            return Err(Failure::config("no coordinators are configured").help(help));
         }
         let material = context.material()?;
         let authorities = material.clone().zip(context.charter.clone()).map(Authorities::new);

@@ -1,7 +1,9 @@
-//! `quorate init`: creates a charter, keys, and one directory per coordinator, agent and operator.
+//! `quorate init`: for a guarded cluster, creates a charter, keys, and one directory per coordinator,
+//! agent and operator. Without one, it writes only the file for `quorate up`.
 
 pub(super) mod cluster;
 mod input;
+mod local;
 pub(super) mod record;
 mod system;
 
@@ -13,8 +15,8 @@ use quorate_attest::id::NetworkName;
 use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
     Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
-    coordinator_threshold, faults_default, hosts_in_common, hosts_in_order, parse_host,
-    warning_lines, write,
+    check_network, coordinator_threshold, faults_default, hosts_in_common, hosts_in_order,
+    parse_host, warning_lines, write,
 };
 use quorate_ops::failure::Failure;
 use quorate_ops::tls;
@@ -23,7 +25,7 @@ use quorate_systems as systems;
 use quorate_systems::system_file::SystemFile;
 use serde::Serialize;
 
-use self::cluster::ClusterArgs;
+use self::cluster::{ClusterArgs, OptionalCluster};
 use self::record::Record;
 use crate::args::parse_count;
 use crate::env::Env;
@@ -35,11 +37,14 @@ use crate::output::{Paper, Tone, View};
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
+  quorate init
+  quorate init ./trial --action deploy=./deploy.sh --voters ana,ben
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate init ./q --network q.org --coordinators 4 --hosts a,b,c,d --cluster db --members n1,n2,n3
   quorate init ./db --network q.org --hosts a,b,c --cluster db --system galera --members a,b,c
   quorate init ./kv --network q.org --hosts a,b,c --cluster kv --adapter etcd --members n1,n2,n3
 
+Without --cluster, it writes only quorate.toml, from which `quorate up` starts a deployment on this machine.
 With --system, or --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter cometbft and --cometbft-home, it gets what readings, restarts and bans need.
@@ -50,40 +55,59 @@ With --adapter qfs and --qfs-bridge, it gets what node failures and replays need
 The network name prefixes every identity; signatures are valid only within one network.
 init validates what it writes. It starts nothing and changes no existing file.")]
 pub(crate) struct InitArgs {
-    /// The directory to create
-    dir: PathBuf,
-    /// Prefix of all names in the deployment, such as example.org/prod
+    /// The directory to create; without --cluster, it may exist [default: the working directory]
+    dir: Option<PathBuf>,
+    /// Prefix of all names in the deployment, such as example.org/prod; needed with --cluster
+    /// [default: quorate.local/trial]
     #[arg(long, value_name = "NAME")]
-    network: NetworkName,
+    network: Option<NetworkName>,
+    /// An action for `quorate run`, and the script that does it; repeatable [default: hello=./hello.sh]
+    #[arg(long = "action", value_name = "NAME=SCRIPT", value_parser = local::parse_action,
+        conflicts_with = "cluster")]
+    actions: Vec<(String, String)>,
     /// Number of coordinators
     #[arg(long, default_value_t = 3, value_parser = parse_count, value_name = "3|4|5|7")]
     coordinators: u16,
     /// Number of Byzantine coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7]
-    #[arg(long, value_name = "F")]
+    #[arg(long, value_name = "F", requires = "cluster", conflicts_with = "actions")]
     faults: Option<u32>,
     /// The coordinators' hosts: one for all, or one for each
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…",
-        value_parser = parse_host)]
+        value_parser = parse_host, requires = "cluster", conflicts_with = "actions")]
     hosts: Vec<String>,
     /// Record that the coordinators run on the members' hosts, paired in order unless their addresses
     /// agree; after a restart each host then waits for the others [default: if the addresses agree]
-    #[arg(long)]
+    #[arg(long, requires = "cluster", conflicts_with = "actions")]
     shared_hosts: bool,
     /// Do not record shared hosts, even where a coordinator and a member have the same address
-    #[arg(long, conflicts_with = "shared_hosts")]
+    #[arg(long, requires = "cluster", conflicts_with_all = ["shared_hosts", "actions"])]
     no_shared_hosts: bool,
     /// Client port of the first coordinator on a host; its peer port is the next one
     #[arg(long, default_value_t = PORT_DEFAULT, value_name = "PORT")]
     port: u16,
     /// Operators, who sign charters and vote
-    #[arg(long, value_delimiter = ',', default_value = "ana,ben,chen", value_name = "NAME,…")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "ana,ben,chen",
+        value_name = "NAME,…",
+        visible_alias = "voters"
+    )]
     operators: Vec<String>,
     /// Only watch a running cluster: no gate, no action and no right to change a member, until
     /// `quorate system arm`
-    #[arg(long)]
+    #[arg(long, requires = "cluster", conflicts_with = "actions")]
     watch: bool,
     #[command(flatten)]
+    guarded: OptionalCluster,
+}
+
+/// The arguments of a deployment that guards a cluster.
+struct Guarding {
+    dir: PathBuf,
+    network: NetworkName,
     guarded: Box<ClusterArgs>,
+    common: InitArgs,
 }
 
 #[derive(Serialize)]
@@ -142,10 +166,20 @@ impl View for InitView {
     }
 }
 
-/// Writes the directory.
+/// Writes the directory of a guarded cluster, or else the file for `up`.
 pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
+    // The parser lets --cluster come only with the other two.
+    match (args.guarded.0.take(), args.dir.clone(), args.network.clone()) {
+        (Some(guarded), Some(dir), Some(network)) => {
+            guard(Guarding { dir, network, guarded, common: args }, env)
+        }
+        _ => local::run(&args, env),
+    }
+}
+
+fn guard(mut args: Guarding, env: &Env) -> CommandResult {
     // A cluster that is only watched runs already.
-    if !args.watch {
+    if !args.common.watch {
         args.guarded.secure_by_default();
     }
     let deployment = deployment(&args)?;
@@ -159,7 +193,7 @@ pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
     }
     let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
-    warnings.extend(input::warnings(&args));
+    warnings.extend(input::warnings(&args.common));
     warnings.extend(args.guarded.options().warnings(&deployment.members));
     let is_complete = deployment.members.iter().all(|member| member.include.is_some())
         && systems::declaration(deployment.adapter.as_str()).is_some();
@@ -179,7 +213,7 @@ pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
             .collect(),
         playbooks: deployment.playbooks.iter().map(|pinned| pinned.file.clone()).collect(),
         shared_hosts: deployment.shared_hosts.iter().map(|(id, it)| format!("{id}={it}")).collect(),
-        recovery: (is_complete && !args.watch).then_some(written.recovery),
+        recovery: (is_complete && !args.common.watch).then_some(written.recovery),
         warnings,
         next_steps: next_steps(&args, &deployment),
         directory: args.dir,
@@ -187,28 +221,24 @@ pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
     env.succeed(&view)
 }
 
-fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
-    let coordinators = addresses(&args.hosts, args.coordinators, args.port).ok_or_else(|| {
-        Failure::usage(
-            "--hosts needs one host for all coordinators, or one for each, and no port may \
+fn deployment(args: &Guarding) -> Result<Deployment, Failure> {
+    let coordinators = addresses(&args.common.hosts, args.common.coordinators, args.common.port)
+        .ok_or_else(|| {
+            Failure::usage(
+                "--hosts needs one host for all coordinators, or one for each, and no port may \
                  exceed 65535",
-        )
-    })?;
+            )
+        })?;
     let options = args.guarded.options();
     let members = options.members(&coordinators)?;
-    if args.network.as_str().split('/').any(|part| part == "demo") {
-        return Err(Failure::usage(
-            "a network name with the part `demo` is reserved for the demo; choose another",
-        )
-        .help("quorate demo"));
-    }
-    let shared_hosts = match (args.shared_hosts, args.no_shared_hosts) {
+    check_network(&args.network)?;
+    let shared_hosts = match (args.common.shared_hosts, args.common.no_shared_hosts) {
         (true, _) => hosts_in_order(&coordinators, &members),
         (false, false) => hosts_in_common(&coordinators, &members),
         (false, true) => Vec::new(),
     };
     let mut policy = Policy::real(members.len());
-    if args.watch {
+    if args.common.watch {
         policy.watch_only();
     }
     for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
@@ -222,16 +252,17 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         playbooks: options.playbooks(&members)?,
         members,
         coordinators,
-        faults: args.faults.unwrap_or_else(|| faults_default(args.coordinators)),
-        operators: args.operators.iter().map(|name| name.trim().to_owned()).collect(),
+        faults: args.common.faults.unwrap_or_else(|| faults_default(args.common.coordinators)),
+        operators: args.common.operators.iter().map(|name| name.trim().to_owned()).collect(),
         policy,
         patience: Patience::REAL,
         raft: None,
         reader_listen: None,
+        is_local: false,
     })
 }
 
-fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
+fn next_steps(args: &Guarding, deployment: &Deployment) -> Vec<String> {
     let (dir, file) = (args.dir.display(), args.guarded.system_file.as_deref());
     let command = |subcommand, role: &str, id: &dyn std::fmt::Display| {
         let config = format!("{dir}/{role}-{id}/{role}.toml");
@@ -245,7 +276,8 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
         format!("{install} && systemctl enable --now quorate-{role}  # as root on {host}")
     };
     let unit_of = |member: &Member| member.include.as_ref()?.unit.clone();
-    let adopts_units = args.watch && deployment.members.iter().any(|it| unit_of(it).is_some());
+    let adopts_units =
+        args.common.watch && deployment.members.iter().any(|it| unit_of(it).is_some());
     // The installer sets up one coordinator on a host.
     let hosts = BTreeSet::from_iter(deployment.coordinators.iter().map(|at| &at.host));
     let installs_coordinators = adopts_units && hosts.len() == deployment.coordinators.len();
@@ -266,8 +298,8 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
         };
         install(kind, "agent", &member.name, member.name.as_str())
     }));
-    let is_founded = !args.watch && file.is_some_and(SystemFile::needs_first_start);
-    let started = deployment.members.iter().filter(|_| !is_founded && !args.watch);
+    let is_founded = !args.common.watch && file.is_some_and(SystemFile::needs_first_start);
+    let started = deployment.members.iter().filter(|_| !is_founded && !args.common.watch);
     steps.extend(started.enumerate().filter_map(|(at, member)| {
         let start = command("agent start-member", "agent", &member.name);
         let Some(include) = &member.include else {
@@ -298,7 +330,9 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
     let notes = system.into_iter().flat_map(|system| system.after_start);
     steps.extend(notes.map(|note| format!("# {note}")));
     steps.push("quorate status".to_owned());
-    steps.extend(args.watch.then(|| "quorate system arm --help  # when Quorate should act".into()));
+    steps.extend(
+        args.common.watch.then(|| "quorate system arm --help  # when Quorate should act".into()),
+    );
     steps
 }
 

@@ -46,9 +46,10 @@ Examples:
   quorate log prove 7 > 7.tlog-proof
   quorate log prove --since 40 -o json")]
     Prove(ProveArgs),
-    /// Verify an export, a certificate or an evidence file offline, and report the first fault
+    /// Verify the log, or offline an export, a certificate or an evidence file; report the first fault
     #[command(after_help = "\
 Examples:
+  quorate log verify
   quorate log verify log.txt --charter charter.leaf
   quorate log verify 1.tlog-proof --charter charter.leaf -o json
   quorate log verify evidence/shop/s35-n4-7.json --charter charter.leaf --log log.txt")]
@@ -132,14 +133,15 @@ pub(crate) enum Kind {
     Incarnation = LeafKind::Incarnation as i32,
 }
 
-/// Returns the path of the pinned charter: the given one, or else the context's.
+/// Returns the path of the charter that a file is checked against: the given one, or else the context's.
+/// A context in the working directory does not count, because it may have come with that file.
 fn pinned(
     named: Option<&PathBuf>,
     env: &Env,
 ) -> Result<Option<PathBuf>, quorate_ops::failure::Failure> {
     match named {
         Some(path) => Ok(Some(path.clone())),
-        None => Ok(env.context()?.charter),
+        None => env.context().map(|context| context.charter.filter(|_| !context.is_found_here)),
     }
 }
 
@@ -148,7 +150,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Checkpoint(args) => checkpoint(&args, env).await,
         Verb::Entries(args) => entries(&args, env).await,
         Verb::Prove(args) => prove(&args, env).await,
-        Verb::Verify(args) => verify::run(&args, env),
+        Verb::Verify(args) => verify::run(&args, env).await,
         Verb::Replay(args) => replay::run(&args, env).await,
         Verb::Export(args) => export::run(&args, env).await,
     }

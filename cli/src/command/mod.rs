@@ -43,6 +43,7 @@ mod run;
 mod status;
 mod system;
 mod tls;
+mod up;
 mod view_change;
 mod vote;
 
@@ -60,8 +61,12 @@ pub(crate) use parse::{Cli, refused, with_retry_command};
 pub(crate) enum Command {
     /// Watch a ban, a view change and a recovery with --single on this host
     Demo(demo::DemoArgs),
-    /// Create a deployment: a charter, keys, and a directory per coordinator, agent and operator
+    /// Describe a deployment on this machine in quorate.toml, or create one that guards a cluster
     Init(init::InitArgs),
+    /// Found and start the deployment of quorate.toml on this machine; safe to repeat
+    Up(up::UpArgs),
+    /// Stop the daemons that `up` has started, and keep their keys and log
+    Down(up::DownArgs),
     /// Arm or start a guarded cluster, or test a system's disaster recovery
     #[command(subcommand)]
     System(system::Verb),
@@ -176,13 +181,15 @@ pub(crate) enum Command {
 /// Runs the parsed command.
 pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
     let env = Env { global: cli.global, printer };
-    match cli.command {
+    let done = match cli.command {
         Command::Help(args) => help::run(&args, &env),
         Command::Completions(args) => completions::run(&args, &env),
         Command::Man(args) => man::run(&args, &env),
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
+        Command::Up(args) => block_on(up::up(args, &env)),
+        Command::Down(args) => block_on(up::down(args, &env)),
         Command::System(verb) => system::run(verb, &env),
         Command::Join(verb) => join::run(verb, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
@@ -220,5 +227,6 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Drill(verb) => drill::run(verb, &env),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
-    }
+    };
+    done.map_err(|failure| up::with_start_command(failure, &env))
 }

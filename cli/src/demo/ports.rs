@@ -1,7 +1,8 @@
 //! The demo's block of loopback ports, checked before anything starts.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 
+use quorate_ops::background::check_free;
 use quorate_ops::failure::{Failure, LocalReason};
 
 /// The number of members in the guarded cluster.
@@ -41,15 +42,10 @@ impl Ports {
         let last = first.checked_add(2 * (coordinators + MEMBERS)).ok_or_else(|| {
             Failure::usage(format!("--port {first}: the block would end above 65535"))
         })?;
-        match (first..=last).find(|port| TcpListener::bind(loopback(*port)).is_err()) {
-            None => Ok(Self { first, coordinators }),
-            Some(port) => Err(Failure::local(
-                LocalReason::PortBusy,
-                format!("port {port} is taken by another process"),
-            )
-            .with("port", port)
-            .help("choose another block with --port N, or --port 0 for any free one")),
-        }
+        (first..=last).try_for_each(|port| check_free(loopback(port))).map_err(|failure| {
+            failure.help("choose another block with --port N, or --port 0 for any free one")
+        })?;
+        Ok(Self { first, coordinators })
     }
 
     /// Returns the address of the plain-text, read-only listener.

@@ -1,6 +1,5 @@
 //! Child processes, and their cleanup when the demo is killed.
 
-use std::fs::OpenOptions;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use quorate_ops::background;
 use quorate_platform::proc::Stat;
 
 /// The interval at which a child checks that the demo still runs.
@@ -41,8 +41,7 @@ pub(super) fn quorate(arguments: &[impl AsRef<str>]) -> io::Result<Command> {
 impl Process {
     /// Starts `command` and appends its output to `log`.
     pub(super) fn start(mut command: Command, log: &Path) -> io::Result<Self> {
-        let log = OpenOptions::new().create(true).append(true).open(log)?;
-        command.stdout(log.try_clone()?).stderr(log).spawn().map(Self)
+        background::spawn(&mut command, log).map(Self)
     }
 
     pub(super) fn pid(&self) -> u32 {

@@ -2,6 +2,7 @@
 
 use quorate_attest::charter::Version;
 use quorate_attest::reading::Cause;
+use quorate_attest::run;
 use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor};
 use quorate_ops::upgrade;
 use quorate_proto::pb::v1::{
@@ -147,6 +148,27 @@ fn draw_cluster(
     paper.table(&header, rows);
 }
 
+/// Draws hosts that only run actions.
+fn draw_hosts(paper: &mut Paper, hosts: &ClusterStatus) {
+    let name = if hosts.name == run::HOSTS { String::new() } else { format!(" of {}", hosts.name) };
+    let token = if hosts.token.is_empty() { "none" } else { &hosts.token };
+    paper.heading(format_args!("Hosts{name}  token {token}  proposals {}", hosts.open_proposals));
+    match &hosts.action {
+        Some(action) => automation::draw_action(paper, action),
+        None => paper.line("no action is running"),
+    }
+    let row = |host: &MemberStatus| {
+        let state = match host.agent_state() {
+            AgentState::Live => paper.tone(Tone::Good, "✔ checks in"),
+            AgentState::Silent => paper.tone(Tone::Bad, "✖ silent"),
+            AgentState::Unspecified => paper.tone(Tone::Warn, "● not heard yet"),
+        };
+        vec![host.member.clone(), state, super::at(paper, host.agent_heard.as_ref())]
+    };
+    let rows = hosts.members.iter().map(row).collect();
+    paper.table(&["host", "state", "heard"], rows);
+}
+
 impl View for GetStatusResponse {
     fn draw(&self, paper: &mut Paper) {
         draw_status(self, &[], &[], &[], paper);
@@ -165,7 +187,11 @@ fn draw_status(
     draw_attention(paper, status);
     for cluster in &status.clusters {
         let read = readings.iter().find(|it| it.cluster == cluster.name);
-        draw_cluster(paper, cluster, read, restrictions, conditions);
+        if cluster.guards_nothing() {
+            draw_hosts(paper, cluster);
+        } else {
+            draw_cluster(paper, cluster, read, restrictions, conditions);
+        }
     }
     draw_coordinators(paper, status);
     draw_unacknowledged(paper, status);

@@ -11,7 +11,7 @@ use quorate_attest::{
     number::LeafIndex,
     reading::{ClusterHealth, ClusterReport, HaltReport, MemberReport, Seat},
     remediation::Kind,
-    shell,
+    run, shell,
     signed::Signed,
     start::{DECLARE_WORD, HAS_RUN_WORD, StartKind},
 };
@@ -132,6 +132,8 @@ impl Sources<'_> {
 
         let mut report = ClusterReport::new(cluster.clone(), members, self.now);
         report.quorum = charter.quorum_kind(cluster);
+        report.guards_nothing =
+            charter.cluster(cluster).is_some_and(|line| line.adapter.as_str() == run::ADAPTER);
         report.declares = words.contains(&DECLARE_WORD) || survivor.is_some();
         report.needs_first_start = words.contains(&StartKind::First.as_str());
         report.needs_cold_start = words.contains(&StartKind::Cold.as_str());

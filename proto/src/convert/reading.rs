@@ -2,12 +2,21 @@
 
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::{self, ClusterHealth};
+use quorate_attest::run;
 
 use crate::pb::v1::{
-    AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
-    ReadingSource, ServiceState,
+    AgentAlarm, ClusterReading, ClusterStatus, ClusterVerdict, MemberReading, MemberRole,
+    MemberStatus, ReadingSource, ServiceState,
 };
 use crate::planner::FirstStep;
+
+impl ClusterStatus {
+    /// Returns whether its members are mere hosts that run actions.
+    #[must_use]
+    pub fn guards_nothing(&self) -> bool {
+        self.adapter == run::ADAPTER
+    }
+}
 
 impl ServiceState {
     /// Returns the state in words.
@@ -61,7 +70,11 @@ impl ClusterVerdict {
     pub fn headline(&self, cluster: &str) -> String {
         let state = self.state();
         let is_known = !matches!(state, ServiceState::Unknown | ServiceState::Unspecified);
-        format!("{}{cluster} is {}", if is_known { "" } else { "the state of " }, state.words())
+        match (is_known, cluster) {
+            (true, run::HOSTS) => format!("the {cluster} are {}", state.words()),
+            (true, _) => format!("{cluster} is {}", state.words()),
+            (false, _) => format!("the state of {cluster} is {}", state.words()),
+        }
     }
 }
 

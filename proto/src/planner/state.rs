@@ -127,6 +127,7 @@ impl ClusterState {
         if let Some(charter) = &self.answers.charter {
             report.quorum = charter.quorum_kind(&self.id);
         }
+        report.guards_nothing = self.answers.status.guards_nothing();
         report.declares = self.strategy() == Some(Strategy::Declaration);
         report.needs_first_start = self.needs(StartKind::First);
         report.needs_cold_start = self.needs(StartKind::Cold);
@@ -160,6 +161,9 @@ impl ClusterState {
     /// Returns whether the status, the readings and the verdict leave nothing to plan. The other answers
     /// need not be fetched then.
     pub fn is_untroubled(&self) -> bool {
+        if self.answers.status.guards_nothing() {
+            return true;
+        }
         let is_unread = !self.answers.system.fails_over && self.cause() == Some(Cause::NoReports);
         !(self.members.iter().any(Member::is_missing)
             || self.answers.readings.serves() == Some(false)

@@ -22,7 +22,7 @@ pub use keys::{revoke_key, rotate_key};
 pub use parties::describe_parties;
 pub use review::{Change, Review};
 pub use risk::failing_over;
-pub(crate) use risk::{RiskKind, risks};
+pub(crate) use risk::{RiskKind, guarded, risks};
 pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
 pub use settings::{Setting, set, settings};
 pub(crate) use watched::ungated_former_hosts;

@@ -10,6 +10,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::run;
 use quorate_node::playbook::{Playbook, Step};
 
 use crate::files::playbook;
@@ -52,7 +53,7 @@ pub(crate) fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk>
         let message = format!("the coordinators will refuse this charter: {error}");
         risks.insert(risk(RiskKind::Unreachable, message, "draft it with `quorate charter set`"));
     }
-    for line in &charter.cluster {
+    for line in guarded(charter) {
         risks.extend(declaration(charter, &line.name));
         risks.extend(restrictions(charter, &line.name));
     }
@@ -70,6 +71,11 @@ pub(crate) fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk>
         }
     }
     risks
+}
+
+/// Returns the clusters that have a system to recover, unlike hosts that only run actions.
+pub(crate) fn guarded(charter: &Charter) -> impl Iterator<Item = &ClusterLine> {
+    charter.cluster.iter().filter(|line| line.adapter.as_str() != run::ADAPTER)
 }
 
 /// Returns the risk of a line that gives a member a role and has no effect.

@@ -184,7 +184,30 @@ pub(crate) fn first(
         charter.set_watched(&deployment.cluster, true);
     }
     fit_defaults(&mut charter, &deployment.cluster)?;
+    if deployment.guards_nothing() {
+        allow_frequent_runs(&mut charter, &deployment.cluster)?;
+    }
     Ok(charter)
+}
+
+/// Adds the settings of hosts that only run actions. People vote for each run, so no automation needs
+/// restraining, and a repeated action is no retry. A guarded cluster that joins later keeps the usual
+/// budgets of its own.
+fn allow_frequent_runs(charter: &mut Charter, cluster: &ClusterId) -> Result<(), IdError> {
+    let scope = Scope::Cluster(cluster.clone());
+    let (rule, value) = ("retry-cap".parse()?, "1000/1000/1000".parse()?);
+    charter.rule.retain(|line| line.rule.as_str() != "min-healthy");
+    charter.rule.push(RuleLine { scope: scope.clone(), rule, value });
+    charter.rule.sort_by_cached_key(ToString::to_string);
+    let limit = BudgetLimit { burst: 60, period: span(10_000), cooldown: Span::ZERO };
+    charter.budget.retain(|line| line.limited != Limited::Global);
+    charter.budget.extend([
+        BudgetLine { scope: Scope::All, limited: Limited::Global, limit },
+        BudgetLine { scope: scope.clone(), limited: Limited::Class(Class::Cluster), limit },
+        BudgetLine { scope, limited: Limited::Target, limit },
+    ]);
+    charter.budget.sort_by_cached_key(ToString::to_string);
+    Ok(())
 }
 
 /// Adapts `min-healthy` and `ban-cap` to the cluster's quorum, where they have their default values.
@@ -351,6 +374,7 @@ mod tests {
             patience: Patience::REAL,
             raft: None,
             reader_listen: None,
+            is_local: false,
         };
         let charter = first(&deployment, example.origin.clone(), &keys).unwrap();
         amendment::finish(&charter).unwrap()

@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_attest::charter::CoordinatorAddress;
 use quorate_attest::id::ClusterId;
+use quorate_attest::run;
 use quorate_member::profile::{array, quoted};
 
 use super::{Addresses, Deployment, HostPort, Member, RaftTimes, is_loopback};
@@ -127,18 +128,28 @@ pub(crate) fn agent_among(
     let patience = deployment.patience;
     let mut file = String::from("# An agent. `quorate agent run --config` reads this file.\n");
     line(&mut file, "name", &format!("{}/agent/{id}", deployment.network));
-    line(&mut file, "cluster", deployment.cluster.as_str());
-    line(&mut file, "member", own.name.as_str());
+    let guards_nothing = deployment.guards_nothing();
+    if !guards_nothing || deployment.cluster.as_str() != run::HOSTS || id != own.name.as_str() {
+        line(&mut file, "cluster", deployment.cluster.as_str());
+        line(&mut file, "member", own.name.as_str());
+    }
     line(&mut file, "data_dir", "data");
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "vote_key", "vote.pem");
     if let Some(included) = own.include.as_ref().and_then(|include| include.included()) {
-        file.push_str("# The member's start command, gate and adapter.\n");
+        file.push_str(if guards_nothing {
+            "# The host's actions.\n"
+        } else {
+            "# The member's start command, gate and adapter.\n"
+        });
         line(&mut file, "include", included);
     }
     if !deployment.playbooks.is_empty() {
         file.push_str("# Only playbooks whose digest the charter pins are used.\n");
         line(&mut file, "playbooks", "playbooks");
+    }
+    if guards_nothing {
+        line(&mut file, "automation", "off");
     }
     file.push_str("endpoints = [\n");
     for (id, one) in coordinators {
@@ -146,6 +157,9 @@ pub(crate) fn agent_among(
     }
     file.push_str("]\n");
     file.push_str(TLS);
+    if guards_nothing {
+        return file;
+    }
     let _ = write!(
         file,
         "\n# The health check of its own member, and how many failures in a row make it suspect.\n\
@@ -193,7 +207,8 @@ pub(crate) fn agent_among(
 pub(super) fn contexts(deployment: &Deployment) -> String {
     let folder = |operator: &String| (operator.clone(), format!("operators/{operator}"));
     let operators: Vec<_> = deployment.operators.iter().map(folder).collect();
-    contexts_of(&operators, &coordinators(deployment), Some(&deployment.cluster))
+    let cluster = (!deployment.is_local).then_some(&deployment.cluster);
+    contexts_of(&operators, &coordinators(deployment), cluster)
 }
 
 /// A context for each pair of an operator and the folder of that operator's identity.

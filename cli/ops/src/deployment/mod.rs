@@ -1,4 +1,4 @@
-//! The description of a deployment, and the directory that `init` and the demo write for it.
+//! The description of a deployment, and the directory that `init`, `up` and the demo write for it.
 //!
 //! ```text
 //! config.toml                     contexts of the command line
@@ -27,6 +27,7 @@ use std::path::PathBuf;
 use quorate_attest::charter::{BudgetLine, ClassLine, RuleLine};
 use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
 use quorate_attest::log_time::Span;
+use quorate_attest::run;
 pub use quorate_member::profile::{HostPort, parse_host};
 use quorate_node::playbook::Playbook;
 
@@ -36,6 +37,8 @@ pub use cluster::{ClusterOptions, NamedMember, check_cluster, distinct};
 pub use config::{agent_addresses, agent_listeners, free_listener, member_endpoint};
 pub use warnings::warning_lines;
 pub use write::{Written, enrol, write};
+
+use crate::failure::Failure;
 
 /// The client port of the first coordinator on a host. Its peer port is the next one.
 pub const PORT_DEFAULT: u16 = 7700;
@@ -70,6 +73,29 @@ impl Addresses {
     fn at(&self, port: u16) -> HostPort {
         HostPort { host: self.host.clone(), port }
     }
+}
+
+/// Accepts a number of coordinators with which a deployment may be founded.
+///
+/// # Errors
+/// The numbers that are allowed.
+pub const fn check_count(count: u16) -> Result<u16, &'static str> {
+    match count {
+        3 | 4 | 5 | 7 => Ok(count),
+        _ => Err("a quorum has 3, 4, 5 or 7 coordinators"),
+    }
+}
+
+/// Refuses the name of a demo's network, whose signatures no real daemon accepts.
+///
+/// # Errors
+/// It is such a name.
+pub fn check_network(network: &NetworkName) -> Result<(), Failure> {
+    if network.as_str().split('/').any(|part| part == "demo") {
+        let why = "a network name with the part `demo` is reserved for the demo; choose another";
+        return Err(Failure::usage(why).help("quorate demo"));
+    }
+    Ok(())
 }
 
 /// Returns whether `host` is `localhost` or a loopback address.
@@ -193,6 +219,16 @@ pub struct Deployment {
     pub raft: Option<RaftTimes>,
     /// A plain-text listener of role `reader` at the first coordinator: the demo only.
     pub reader_listen: Option<SocketAddr>,
+    /// Whether its directory stays in place, and is never handed out. It is then private, and has
+    /// nothing for monitoring.
+    pub is_local: bool,
+}
+
+impl Deployment {
+    /// Returns whether its hosts only run actions, and guard no system.
+    pub fn guards_nothing(&self) -> bool {
+        self.adapter.as_str() == run::ADAPTER
+    }
 }
 
 /// The numeric lines of a charter.

@@ -32,7 +32,9 @@ pub(super) fn check(
         let mut clusters = survey.status().into_iter().flat_map(|status| &status.clusters);
         if let Some(cluster) = clusters.find(|it| it.name == line.name.as_str()) {
             bars(survey, &cluster.name, findings);
-            floors(survey, (charter, &line.name), cluster, findings);
+            if !cluster.guards_nothing() {
+                floors(survey, (charter, &line.name), cluster, findings);
+            }
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Cause, ClusterReadings};
-use quorate_attest::shell;
+use quorate_attest::{run, shell};
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
@@ -28,26 +28,27 @@ pub(super) async fn check(
 ) {
     let Some(status) = survey.status() else {
         for line in &charter.cluster {
-            let message = "members, agents, pauses and budgets are unchecked";
-            findings.add(
-                Outcome::Unknown,
-                "members",
-                line.name.as_str(),
-                message,
-                "reach a coordinator",
-            );
+            let (check, message) = if line.adapter.as_str() == run::ADAPTER {
+                ("agent", "hosts, pauses and budgets are unchecked")
+            } else {
+                ("members", "members, agents, pauses and budgets are unchecked")
+            };
+            let fix = "reach a coordinator";
+            findings.add(Outcome::Unknown, check, line.name.as_str(), message, fix);
         }
         return;
     };
     for cluster in &status.clusters {
-        health(survey, status, charter, cluster, findings).await;
-        let quorum = cluster.name.parse().map(|name| charter.quorum_kind(&name));
-        readings::check(survey, quorum.unwrap_or(QuorumKind::Majority), cluster, findings);
+        if !cluster.guards_nothing() {
+            health(survey, status, charter, cluster, findings).await;
+            let quorum = cluster.name.parse().map(|name| charter.quorum_kind(&name));
+            readings::check(survey, quorum.unwrap_or(QuorumKind::Majority), cluster, findings);
+        }
         obstacles(cluster, findings);
         // A member that is out of its cluster cannot take part in a recovery.
         for member in cluster.members.iter().filter(|it| is_in_service(it) && !it.agent.is_empty())
         {
-            agent(survey, member, inspected.contains(&member.agent), findings);
+            agent(survey, (cluster, member), inspected.contains(&member.agent), findings);
         }
     }
     budgets(survey, findings);
@@ -213,7 +214,7 @@ fn obstacles(cluster: &ClusterStatus, findings: &mut Findings) {
 
 fn agent(
     survey: &CoordinatorSurvey,
-    member: &MemberStatus,
+    (cluster, member): (&ClusterStatus, &MemberStatus),
     is_inspected: bool,
     findings: &mut Findings,
 ) {
@@ -231,6 +232,12 @@ fn agent(
             let message = format!("it does not reach coordinator {}", silent.join(", "));
             let fix = "check its endpoints and the network between the hosts";
             findings.add(Outcome::Warning, "agent", &subject, message, fix);
+        }
+        (true, false) if cluster.guards_nothing() => {
+            let message = format!("it is silent, so {} runs no action", member.member);
+            let fix =
+                format!("start it with `quorate up`, or on another machine with {START_AGENT}");
+            findings.add(Outcome::Failed, "agent", &subject, message, fix);
         }
         (true, false) => {
             let message = format!(

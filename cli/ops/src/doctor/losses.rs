@@ -63,7 +63,7 @@ pub(super) fn tolerance(
     let purpose = "amend the charter or run `quorate recover`";
     all.push(entry(charter.signer_unit(), (operators, amend, Some(operators)), purpose));
     let mut operators_needed = amend;
-    for line in &charter.cluster {
+    for line in amendment::guarded(charter) {
         let name = line.name.as_str();
         let in_cluster = |tolerance| Tolerance { cluster: Some(name.to_owned()), ..tolerance };
         let size = charter.quorum_members(&line.name).count();
@@ -107,7 +107,7 @@ fn domains(charter: &Charter, operators_needed: usize, findings: &mut Findings) 
     };
     let operators = charter.operator.iter().map(|line| line.domain.as_ref().map(|it| it.as_str()));
     report(operators.collect(), operators_needed, "operators".to_owned());
-    for name in charter.cluster.iter().map(|line| &line.name) {
+    for name in amendment::guarded(charter).map(|line| &line.name) {
         let members =
             charter.quorum_members(name).map(|line| line.domain.as_ref().map(|it| it.as_str()));
         let members: Vec<_> = members.collect();
@@ -205,5 +205,8 @@ pub(super) fn recovery(
             target_ms,
         }
     };
-    charter.cluster.iter().filter(|line| declares(survey, charter, line)).map(estimate).collect()
+    amendment::guarded(charter)
+        .filter(|line| declares(survey, charter, line))
+        .map(estimate)
+        .collect()
 }

@@ -6,6 +6,7 @@ use quorate_attest::charter::Charter;
 
 use super::report::{Findings, Outcome};
 use crate::advice::ungated_hosts;
+use crate::amendment::guarded;
 use crate::files;
 use crate::join::materials::{AUTHORITY_KEY, find, record};
 use crate::session::Context;
@@ -15,8 +16,11 @@ pub(super) fn check(context: &Context, charter: &Charter, findings: &mut Finding
     let Some(own) = context.identity.as_ref().filter(|it| it.join("key.pem").exists()) else {
         return;
     };
+    if guarded(charter).next().is_none() {
+        return;
+    }
     let mut missing = Vec::new();
-    for name in charter.cluster.iter().map(|line| record(&line.name)) {
+    for name in guarded(charter).map(|line| record(&line.name)) {
         match find(&name, None, context) {
             Some(folder) => missing.extend(missing_playbooks(&folder.join(name))),
             None => missing.push(name),

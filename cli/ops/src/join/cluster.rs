@@ -105,6 +105,7 @@ impl Cluster {
             patience: Patience::REAL,
             raft: None,
             reader_listen: None,
+            is_local: false,
         }
     }
 }

@@ -1,17 +1,16 @@
 //! Starts the daemons of a host that has joined: as systemd's services, or in the background.
 
-use std::fs::{self, File};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
-use std::{env, io};
+use std::{env, fs, io};
 
 use quorate_platform::file;
 
 use super::accept::Joined;
 use super::keys::is_in_use;
+use crate::background::{Daemon, Started};
 use crate::failure::{Failure, LocalReason};
 
 const INSTALLER: &str = "quorate-install";
@@ -84,32 +83,13 @@ pub(crate) async fn in_background(roles: &[Joined]) -> Result<(), Failure> {
     for Joined { identity, config, .. } in
         roles.iter().filter(|it| !is_in_use(file::parent(&it.config)))
     {
-        let (role, log) = (identity.role(), file::parent(config).with_extension("log"));
-        let spawn = || {
-            let output = File::options().create(true).append(true).mode(0o600).open(&log)?;
-            let child = Command::new(env::current_exe()?)
-                .args([role.as_str(), "run", "--config"])
-                .arg(std::path::absolute(config)?)
-                .stdin(Stdio::null())
-                .stdout(output.try_clone()?)
-                .stderr(output)
-                .process_group(0)
-                .spawn()?;
-            fs::write(log.with_extension("pid"), format!("{}\n", child.id()))?;
-            io::Result::Ok(child)
-        };
-        let child = spawn().map_err(|error| Failure::file(&log, error))?;
-        started.push((role, log, child));
+        let config = std::path::absolute(config).map_err(|error| Failure::file(config, error))?;
+        let one = Daemon { role: identity.role(), config }.start()?;
+        let pid_file = one.daemon.log().with_extension("pid");
+        fs::write(&pid_file, format!("{}\n", one.pid()))
+            .map_err(|error| Failure::file(&pid_file, error))?;
+        started.push(one);
     }
     tokio::time::sleep(FAILS_WITHIN).await;
-    for (role, log, mut child) in started {
-        if let Ok(Some(status)) = child.try_wait() {
-            return Err(Failure::local(
-                LocalReason::ServerFailed,
-                format!("the {role} has ended ({status})"),
-            )
-            .help(format!("correct the error in {}, and repeat this command", log.display())));
-        }
-    }
-    Ok(())
+    started.iter_mut().try_for_each(Started::check_alive)
 }

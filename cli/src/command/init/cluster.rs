@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Args;
 use clap::builder::ArgPredicate;
+use clap::{ArgMatches, Args, Command, FromArgMatches};
 use quorate_attest::id::{AdapterName, ClusterId};
 use quorate_member::profile::{Flags, MAKE_CERTIFICATES};
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
@@ -81,6 +81,41 @@ impl ClusterArgs {
         options.flags = Flags::new(&serde_json::json!(self.system));
         options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster));
         options
+    }
+}
+
+/// The flags of [`ClusterArgs`] for `init`, which may also be given none of them. clap's own optional
+/// groups cannot have nested arguments.
+#[derive(Debug)]
+pub(super) struct OptionalCluster(pub(super) Option<Box<ClusterArgs>>);
+
+impl Args for OptionalCluster {
+    fn augment_args(command: Command) -> Command {
+        let others = Vec::from_iter(command.get_arguments().map(|it| it.get_id().clone()));
+        ClusterArgs::augment_args(command).mut_args(|argument| {
+            if others.contains(argument.get_id()) {
+                argument
+            } else if argument.get_id() == "cluster" {
+                argument.required(false).requires_all(["dir", "network", "members"])
+            } else {
+                argument.required(false).requires("cluster").conflicts_with("actions")
+            }
+        })
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for OptionalCluster {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = matches.contains_id("cluster").then(|| ClusterArgs::from_arg_matches(matches));
+        Ok(Self(given.transpose()?.map(Box::new)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|new| *self = new)
     }
 }
 

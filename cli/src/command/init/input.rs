@@ -3,13 +3,13 @@
 use quorate_ops::deployment::{Deployment, HostPort, check_cluster, distinct, is_loopback};
 use quorate_ops::failure::Failure;
 
-use super::InitArgs;
+use super::{Guarding, InitArgs};
 
 /// Refuses repeated names, port 0, and a member at a coordinator's address.
-pub(super) fn check(args: &InitArgs, deployment: &Deployment) -> Result<(), Failure> {
+pub(super) fn check(args: &Guarding, deployment: &Deployment) -> Result<(), Failure> {
     check_cluster(&deployment.members, &deployment.playbooks)?;
     distinct("--operators", deployment.operators.iter().map(String::as_str))?;
-    if args.port == 0 {
+    if args.common.port == 0 {
         return Err(Failure::usage("--port 0: the coordinators need a fixed port, such as 7700"));
     }
     for member in &args.guarded.members {

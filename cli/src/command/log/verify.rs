@@ -1,4 +1,4 @@
-//! `log verify`: verifies an export, a certificate or an evidence file offline.
+//! `log verify`: verifies the coordinators' log, or offline an export, a certificate or an evidence file.
 
 mod evidence;
 
@@ -9,7 +9,7 @@ use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::export::{Root, VerifiedExport};
 use quorate_attest::id::CharterId;
-use quorate_attest::leaf::LeafKind;
+use quorate_attest::leaf::{Leaf, LeafKind};
 use quorate_ops::audit;
 use quorate_ops::evidence::file::{FILE_BYTES_MAX, File};
 use quorate_ops::failure::Failure;
@@ -27,12 +27,13 @@ const PROOF_HEADER: &[u8] = b"c2sp.org/tlog-proof@v1\n";
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
     /// An export (`quorate log export`), a certificate (a tlog-proof file), or an evidence file
-    file: PathBuf,
+    /// [default: the log that the coordinators serve]
+    file: Option<PathBuf>,
     /// The charter you trust; without it, an export is checked only for internal consistency
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
     /// Take later charters from this export; for an evidence file, also check omissions and its close
-    #[arg(long, value_name = "EXPORT")]
+    #[arg(long, value_name = "EXPORT", requires = "file")]
     log: Option<PathBuf>,
 }
 
@@ -63,6 +64,26 @@ struct LogView {
     voids: usize,
     outcomes: usize,
     evidence: usize,
+    /// The last decision of a served log.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    newest: Option<Newest>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Newest {
+    #[serde(serialize_with = "crate::output::value::text")]
+    leaf_index: u64,
+    kind: String,
+    target: String,
+    approved_by: Vec<String>,
+}
+
+impl Newest {
+    fn words(&self) -> String {
+        let Self { leaf_index, kind, target, approved_by } = self;
+        format!("{kind} {target} at leaf {leaf_index}, approved by {}", approved_by.join(" "))
+    }
 }
 
 impl View for LogView {
@@ -88,6 +109,7 @@ impl View for LogView {
                     self.decisions, self.outcomes, self.voids, self.evidence
                 ),
             ),
+            ("newest", self.newest.as_ref().map(Newest::words).unwrap_or_default()),
         ]);
     }
 }
@@ -130,15 +152,45 @@ impl View for CertificateView {
     }
 }
 
-/// Verifies a file. A fault is reported with exit code 3.
-pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
+/// Verifies the named file or the served log. A fault is reported with exit code 3.
+pub(super) async fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
+    match &args.file {
+        Some(path) => saved(path, args, env),
+        None => Box::pin(served(args, env)).await,
+    }
+}
+
+async fn served(args: &VerifyArgs, env: &Env) -> CommandResult {
+    let session = env.session()?;
+    let root = match args.charter.as_ref().or(session.context.charter.as_ref()) {
+        Some(path) => Root::Pinned(read_charter(path)?.id()),
+        None => Root::OwnCharter,
+    };
+    let (mut counts, mut newest) = (Counts::default(), None);
+    let verified = audit::verify_served(&session, root, |index, leaf| {
+        counts.note(leaf.kind());
+        if let Leaf::Decision(decision) = &**leaf {
+            let voters = decision.votes.lines.iter().map(|line| crate::view::last(&line.name));
+            newest = Some(Newest {
+                leaf_index: index.get(),
+                kind: decision.proposal.kind.to_string(),
+                target: decision.proposal.target.to_string(),
+                approved_by: voters.map(str::to_owned).collect(),
+            });
+        }
+    })
+    .await?;
+    env.succeed(&LogView { newest, ..log_view(&verified, root, &counts) })
+}
+
+fn saved(path: &Path, args: &VerifyArgs, env: &Env) -> CommandResult {
     let charter = match super::pinned(args.charter.as_ref(), env)? {
         Some(path) => Some(read_charter(&path)?),
         None => None,
     };
-    let mut file = audit::open(&args.file)?;
+    let mut file = audit::open(path)?;
     let mut begin = vec![0; PROOF_HEADER.len()];
-    let read = fill(&mut file, &mut begin).map_err(|error| Failure::file(&args.file, error))?;
+    let read = fill(&mut file, &mut begin).map_err(|error| Failure::file(path, error))?;
     begin.truncate(read);
     if begin == PROOF_HEADER {
         let charter = charter.ok_or_else(|| {
@@ -148,9 +200,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
         })?;
         let mut bytes = begin;
         let limit = quorate_attest::proof::MAX_PROOF_FILE_BYTES as u64 + 1;
-        file.take(limit)
-            .read_to_end(&mut bytes)
-            .map_err(|error| Failure::file(&args.file, error))?;
+        file.take(limit).read_to_end(&mut bytes).map_err(|error| Failure::file(path, error))?;
         return env.succeed(&certificate(&bytes, charter, args.log.as_deref())?);
     }
     if File::begins(&begin) {
@@ -160,7 +210,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
             )
         })?;
         let bytes = quorate_platform::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
-            .map_err(|error| Failure::file(&args.file, error))?;
+            .map_err(|error| Failure::file(path, error))?;
         return env.succeed(&evidence::verify(&bytes, charter, args.log.as_deref())?);
     }
     if args.log.is_some() {
@@ -169,7 +219,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
     let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
     let mut counts = Counts::default();
     let verified =
-        audit::verify_export(file, &begin, &args.file, root, |_, leaf| counts.note(leaf.kind()))?;
+        audit::verify_export(file, &begin, path, root, |_, leaf| counts.note(leaf.kind()))?;
     env.succeed(&log_view(&verified, root, &counts))
 }
 
@@ -235,6 +285,7 @@ fn log_view(verified: &VerifiedExport, root: Root, counts: &Counts) -> LogView {
         voids: counts.voids,
         outcomes: counts.outcomes,
         evidence: counts.evidence,
+        newest: None,
     }
 }
 

@@ -269,6 +269,8 @@ pub struct ClusterReport {
     pub quorum: QuorumKind,
     /// Its members, without the removed ones.
     pub members: Vec<MemberReport>,
+    /// Whether its members are mere hosts that run actions, so that only their agents can be judged.
+    pub guards_nothing: bool,
     /// Whether its system recovers by a declaration.
     pub declares: bool,
     /// Whether its system needs a first start.
@@ -296,6 +298,7 @@ impl ClusterReport {
             now,
             quorum: QuorumKind::Majority,
             members,
+            guards_nothing: false,
             declares: false,
             needs_first_start: false,
             needs_cold_start: false,

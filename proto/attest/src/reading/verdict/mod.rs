@@ -5,6 +5,7 @@
 
 mod describe;
 mod evidence;
+mod hosts;
 mod outage;
 mod shut_out;
 
@@ -67,7 +68,7 @@ pub enum Cause {
     MemberMissing,
     /// No member has served for a few seconds, as in an election.
     Electing,
-    /// No agent checks in.
+    /// No agent checks in; among hosts that guard no system, at least one does not.
     AgentsSilent,
     /// The agents have not been heard yet, or cannot tell.
     NoReports,
@@ -209,6 +210,9 @@ impl ClusterReport {
     }
 
     fn judge(&self) -> ClusterHealth {
+        if self.guards_nothing {
+            return self.judge_hosts();
+        }
         let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
         let decided = decided.or_else(|| self.wrong_data()).or_else(|| self.vanished_data());
         let decided = decided.or_else(|| self.planned_halt());

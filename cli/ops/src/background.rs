@@ -1,0 +1,169 @@
+//! Starts, finds and stops daemons that run in the background, without a service manager.
+//!
+//! A daemon is found by its command line and by the files that it holds open. A recorded process id
+//! could name another process after a reboot, and must never decide who gets a signal.
+
+use std::fs::{self, File};
+use std::io::{self, Seek as _, SeekFrom};
+use std::net::{SocketAddr, TcpListener};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use quorate_platform::identity::Role;
+use quorate_platform::proc::{self, Stat};
+use quorate_platform::wait::Wait;
+use quorate_platform::{file, pace};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::failure::{Failure, LocalReason};
+
+/// The time that a daemon gets to finish its work after SIGTERM.
+const STOPS_WITHIN: Duration = Duration::from_secs(60);
+/// The interval between two looks at a process.
+pub(crate) const POLL: Duration = Duration::from_millis(50);
+
+/// Starts `command` out of reach of the terminal's Ctrl-C, and appends its output to `log`.
+///
+/// # Errors
+/// The log cannot be opened, or the program cannot be started.
+pub fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
+    let log = File::options().create(true).append(true).mode(0o600).open(log)?;
+    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()
+}
+
+/// Checks that a daemon could listen at `address`.
+///
+/// # Errors
+/// It could not.
+pub fn check_free(address: SocketAddr) -> Result<(), Failure> {
+    TcpListener::bind(address).map(drop).map_err(|error| {
+        let port = address.port();
+        let message = if error.kind() == io::ErrorKind::AddrInUse {
+            format!("port {port} is taken by another process")
+        } else {
+            format!("cannot listen on port {port}: {error}")
+        };
+        Failure::local(LocalReason::PortBusy, message).with("port", port)
+    })
+}
+
+/// A coordinator or an agent, with its log beside its folder.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Daemon {
+    pub(crate) role: Role,
+    /// The absolute path of its configuration.
+    pub(crate) config: PathBuf,
+}
+
+impl Daemon {
+    pub(crate) fn folder(&self) -> &Path {
+        file::parent(&self.config)
+    }
+
+    /// Returns the name of its folder.
+    pub(crate) fn name(&self) -> String {
+        self.folder().file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    pub(crate) fn log(&self) -> PathBuf {
+        file::with_suffix(self.folder(), ".log")
+    }
+
+    /// Starts it with this program.
+    pub(crate) fn start(&self) -> Result<Started, Failure> {
+        let log = self.log();
+        let log_offset = log.metadata().map_or(0, |it| it.len());
+        let started = std::env::current_exe().and_then(|program| {
+            let mut command = Command::new(program);
+            command.args([self.role.as_str(), "run", "--config"]).arg(&self.config);
+            spawn(command.arg("--output=json").env_remove("NOTIFY_SOCKET"), &log)
+        });
+        let child = started.map_err(|error| Failure::file(&log, error))?;
+        Ok(Started { daemon: self.clone(), child, log_offset })
+    }
+
+    /// Returns its process, also if its folder has been moved or deleted since the start.
+    pub(crate) fn process(&self) -> Option<Pid> {
+        let identity = |path: PathBuf| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let own_files = proc::entries(self.folder().join("data")).chain([self.log()]);
+        let own_files = Vec::from_iter(own_files.filter_map(identity));
+        let mounts = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
+        let own_mounts = mounts(Path::new("/proc/self"));
+        proc::entries("/proc").find_map(|process| {
+            let pid = Pid::from_raw(proc::number(&process)?)?;
+            let line = file::read(process.join("cmdline"), file::TEXT_BYTES_MAX).ok()?;
+            let words = Vec::from_iter(line.split(|byte| *byte == 0));
+            let [_, role, b"run", b"--config", config, ..] = words[..] else { return None };
+            let has_path = config == self.config.as_os_str().as_bytes()
+                && own_mounts.is_some()
+                && mounts(&process) == own_mounts;
+            let mut open_files = proc::entries(process.join("fd")).filter_map(identity);
+            let is_own = has_path || open_files.any(|open| own_files.contains(&open));
+            (role == self.role.as_str().as_bytes() && is_own).then_some(pid)
+        })
+    }
+
+    /// Stops it in order, and waits for its end. Returns whether it ran.
+    pub(crate) async fn stop(&self) -> Result<bool, Failure> {
+        let Some(pid) = self.process() else { return Ok(false) };
+        let (name, number) = (self.name(), pid.as_raw_nonzero());
+        let start_time = || Stat::of(number).filter(|it| !it.has_ended).map(|it| it.start);
+        let started = start_time();
+        if let Err(error) = kill_process(pid, Signal::TERM)
+            && error != rustix::io::Errno::SRCH
+        {
+            let message = format!("cannot stop {name}, process {number}: {error}");
+            return Err(Failure::local(LocalReason::ServerFailed, message)
+                .help("run this command as the user who started it"));
+        }
+        let wait = Wait::at_most(pace::stretch(STOPS_WITHIN), POLL);
+        while started.is_some() && start_time() == started {
+            if !wait.again().await {
+                let message = format!("{name}, process {number}, has not ended yet");
+                return Err(Failure::local(LocalReason::WaitTimedOut, message)
+                    .help("repeat this command; a second signal ends it at once"));
+            }
+        }
+        Ok(true)
+    }
+}
+
+/// A daemon that this process has started. It goes on running when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Started {
+    pub(crate) daemon: Daemon,
+    child: Child,
+    /// The size of its log before the start.
+    log_offset: u64,
+}
+
+impl Started {
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    /// Fails with the daemon's own error if it has ended.
+    pub(crate) fn check_alive(&mut self) -> Result<(), Failure> {
+        let Ok(Some(status)) = self.child.try_wait() else { return Ok(()) };
+        let (error, log) = (self.last_error().unwrap_or_default(), self.daemon.log());
+        let cause = error["message"].as_str().map_or_else(|| status.to_string(), str::to_owned);
+        let help = error["help"].as_str().unwrap_or("correct the error, and repeat this command");
+        let message = format!("{} has ended: {cause}", self.daemon.name());
+        Err(Failure::local(LocalReason::ServerFailed, message)
+            .help(format!("{help}. Its log is {}", log.display())))
+    }
+
+    fn last_error(&self) -> Option<serde_json::Value> {
+        let mut log = File::open(self.daemon.log()).ok()?;
+        log.seek(SeekFrom::Start(self.log_offset)).ok()?;
+        let written = file::read_from(log, file::SYSTEM_BYTES_MAX).ok()?;
+        written.rsplit(|byte| *byte == b'\n').find_map(|line| {
+            let event: serde_json::Value = serde_json::from_slice(line).ok()?;
+            event.get("error").filter(|error| error.is_object()).cloned()
+        })
+    }
+}
