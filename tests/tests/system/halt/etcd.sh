@@ -1,15 +1,13 @@
 # shellcheck shell=bash
 # The commands of the how-to, on an etcd without any mode.
 
-step() { follow halt-or-quiesce 'Halt the cluster, and resume' "$1"; }
-
 init_etcd
 start_etcd
 write 1 before
 
 refused 'configure .adapter.modes.NAME.' \
     quorate proposal create halt cluster:kv --param for-ms=60000 --reason test --confirm
-step '3,$d'
+follow halt-a-cluster Halt
 for n in 1 2 3; do refused . etcd_at "$n" get before; done
 eventually holds '.clusters[0].verdict.cause == "halted" and (.recovery // []) == []' status
 exits 0 quorate status
@@ -21,7 +19,7 @@ eventually voters 1 2 3
 refused 'n1 is halted since .*, by decision 1' start_member 1
 
 eventually holds '.clusters[0].verdict.cause == "halted"' status
-step '1,2d'
+follow halt-a-cluster Resume
 holds_all 1
 write 3 after
 eventually quorate status --check
