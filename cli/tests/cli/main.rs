@@ -17,4 +17,5 @@ mod saved;
 mod secrets;
 mod support;
 mod test_hosts;
+mod up;
 mod user_text;

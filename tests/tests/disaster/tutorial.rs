@@ -10,6 +10,28 @@ fn commands_are_extracted_only_from_console_blocks() {
 }
 
 #[test]
+fn five_commands_give_a_verified_decision_without_a_word_of_clusters() {
+    const PAGE: &str = "tutorials/first-decision.md";
+    let init = format!("quorate init --port {}", ports::block(6));
+    let mut typed = commands(&manual::page(PAGE));
+    typed.retain(|command| !command.starts_with("cargo "));
+    typed.iter_mut().for_each(|command| *command = command.replace("quorate init", &init));
+    let own = typed.iter().filter(|command| command.starts_with("quorate "));
+    assert_eq!(own.take_while(|command| *command != "quorate log verify").count(), 4);
+
+    let end = typed.len() - 1;
+    let more = ["quorate doctor --all", "cat quorate.toml .quorate/*.toml .quorate/*/*.toml"];
+    typed.splice(end..end, more.map(str::to_owned));
+    let said = manual::transcript(&manual::run(&typed));
+    eprintln!("{said}");
+    manual::assert_shows(PAGE, &said);
+    assert_eq!(said.matches("\nHello, world\n").count(), 1, "the script ran once\n{said}");
+    for word in ["cluster", "member", "probe"] {
+        assert!(!said.to_lowercase().contains(word), "{word}:\n{said}");
+    }
+}
+
+#[test]
 #[ignore = "three minutes, mostly the default charter's waits; needs etcd and etcdctl"]
 fn every_command_of_the_tutorial_gives_its_documented_result() {
     let page = manual::page("tutorial.md");

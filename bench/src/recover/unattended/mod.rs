@@ -1,8 +1,9 @@
-//! Recoveries that need no operator. Each scenario is one module and one entry of [`SCENARIOS`].
+//! Decisions whose figure includes no operator's work. Each scenario is one module and one entry of [`SCENARIOS`].
 
 mod ban;
 mod failover;
 pub(super) mod hung_restart;
+mod run;
 mod view_change;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     failover::DEFAULTS,
     failover::EQUAL_TIMEOUTS,
     hung_restart::SCENARIO,
+    run::SCENARIO,
     view_change::SCENARIO,
     view_change::PARTIES,
 ];
