@@ -17,9 +17,10 @@ use tokio::time::Instant;
 use super::copies::Copies;
 use super::service::Service;
 use crate::host::GateConfig;
+use crate::host::disk_lock::DiskLock;
 use crate::lineage::Lineage;
 use crate::primitive::step::Step;
-use crate::primitive::{Precondition, Preflight, Witness};
+use crate::primitive::{MemberReader, Precondition, Preflight, Witness};
 
 /// A system whose members can join a running cluster.
 #[async_trait]
@@ -37,16 +38,6 @@ pub trait Joins: Send + Sync + fmt::Debug {
 /// The steps of one join. The defaults suit a system without such a step.
 #[async_trait]
 pub trait Membership: Send + Sync {
-    /// Ends any reading of the member's files, and keeps readers away from them.
-    async fn hold_data(&mut self) -> Result<(), String> {
-        Ok(())
-    }
-
-    /// Reads the stopped member's data and then the cluster's, if the system can join with old data.
-    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
-        None
-    }
-
     /// Prepares the files of the stopped member, so that a start cannot found a cluster.
     async fn prepare(&mut self, _step: &Step) -> Result<(), String> {
         Ok(())
@@ -77,6 +68,8 @@ pub struct Joiner {
     pub system: Arc<dyn Joins>,
     /// The forks that a member takes over when it has joined.
     pub lineage: Lineage,
+    /// Held while the member's files are changed and it starts.
+    pub disk: Option<DiskLock>,
     /// The moment at which a new member gets its vote.
     pub promotion: Promotion,
     /// Whether a join takes time in proportion to the data.
@@ -106,7 +99,16 @@ pub enum OldData {
     /// remains of a failed start from data.
     Refused { is_vacant: Option<io::Result<bool>> },
     /// The join sets it aside.
-    SetAside { copies: Copies, has_other_directories: bool },
+    SetAside { copies: Copies, has_other_directories: bool, reuse: Option<Box<Reuse>> },
+}
+
+/// The means to judge old data, where a member can join with it.
+#[derive(Debug)]
+pub struct Reuse {
+    /// The reader of that data.
+    pub reader: Arc<dyn MemberReader>,
+    /// The cluster's data.
+    pub cluster: Reading,
 }
 
 /// A system's own measurements, before a join or after one that has failed.

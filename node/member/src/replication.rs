@@ -89,22 +89,23 @@ pub trait Replication: MemberReader {
     /// Promotes `member`. It has [failed](StepError::Failed) only if the promotion cannot happen later.
     async fn promote(&self, member: &MemberId, step: &Step) -> Result<(), StepError>;
 
-    /// Makes the running `standby` replicate from `primary`.
-    async fn follow(
-        &self,
-        standby: &MemberId,
-        primary: &MemberId,
-        pace: Pace,
-        step: &Step,
-    ) -> Result<(), String>;
+    /// Makes a member a standby of a primary.
+    async fn follow(&self, standby: Standby<'_>, step: &Step) -> Result<(), String>;
 
     /// Commits a write on `primary` that changes no data, if the system has one.
     async fn commit(&self, _primary: &MemberId, _deadline: Duration) -> Result<(), String> {
         Ok(())
     }
+}
 
-    /// Changes this agent's stopped member so that it starts as a standby.
-    async fn demote(&self, primary: Option<&MemberId>, step: &Step) -> Result<(), String>;
+/// A member that is to follow a primary.
+#[derive(Debug, Clone, Copy)]
+#[allow(missing_docs, reason = "each variant's description names its fields")]
+pub enum Standby<'a> {
+    /// The running standby `member` replicates from `primary`.
+    Running { member: &'a MemberId, primary: &'a MemberId, pace: Pace },
+    /// This agent's stopped member is demoted: its files are changed, so that it starts as a standby.
+    Stopped { primary: Option<&'a MemberId> },
 }
 
 /// The time at which a standby with a [delay](Status::delay) begins to stream from a new primary.
@@ -116,7 +117,7 @@ pub enum Pace {
     AtOnce,
 }
 
-/// What [`Replication::demote`] needs.
+/// The needs of [`Standby::Stopped`].
 #[derive(Debug, Clone, Copy)]
 pub enum Demotion {
     /// It works at any time.

@@ -305,8 +305,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
 
     /// Measures, before any vote, whether the action can be finished and verified.
     ///
-    /// It has no effect on the target. The default reports the preconditions of [`prepare`](Self::prepare) and the
-    /// member's [`position`](quorate_member::primitive::cluster::ClusterView::position).
+    /// It has no effect on the target. The default reports the preconditions of [`prepare`](Self::prepare).
     async fn preflight(
         &self,
         action: &Action,
@@ -314,8 +313,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
         let prepared = self.prepare(action, plan, deadline).await?;
-        let position = self.roles().position(deadline).await;
-        Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
+        Ok(Preflight::new(prepared.preconditions))
     }
 
     /// Prepares the action for its executor, which also needs the data that the action keeps. An adapter

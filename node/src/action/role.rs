@@ -20,6 +20,7 @@ use tokio::sync::watch;
 #[allow(missing_docs, reason = "each field is the role that its type describes")]
 pub struct Roles<'a> {
     pub cluster: Option<&'a dyn ClusterView>,
+    pub position: Option<&'a dyn Position>,
     pub member: Option<&'a dyn MemberControl>,
     pub detector: Option<&'a dyn Detector>,
     pub bans: Option<&'a dyn Bans>,
@@ -42,6 +43,7 @@ impl Roles<'_> {
     pub fn or(self, other: Self) -> Self {
         Self {
             cluster: self.cluster.or(other.cluster),
+            position: self.position.or(other.position),
             member: self.member.or(other.member),
             detector: self.detector.or(other.detector),
             bans: self.bans.or(other.bans),
@@ -57,10 +59,20 @@ impl Roles<'_> {
         }
     }
 
-    /// Returns the member's [position](ClusterView::position), if the adapter can measure one now.
+    /// Returns the running member's revision or height, if the adapter can measure one now.
     pub async fn position(self, deadline: Duration) -> Option<u64> {
-        self.cluster?.position(deadline).await
+        match self.position {
+            Some(own) => own.position(deadline).await,
+            None => self.reader?.read_running(deadline).await.ok()?.position,
+        }
     }
+}
+
+/// The role of an owner's program that tells its member's position apart from any reading.
+#[async_trait]
+pub trait Position: Send + Sync + fmt::Debug {
+    /// Returns the member's revision or height, if it has one and answers. The agent polls it.
+    async fn position(&self, deadline: Duration) -> Option<u64>;
 }
 
 /// The role of the adapter that runs this agent's member.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Fact;
-use quorate_attest::id::{AdapterName, MemberId, Word};
+use quorate_attest::id::{AdapterName, Word};
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind, Touch};
 use quorate_attest::start::StartKind;
@@ -19,6 +19,7 @@ use quorate_member::primitive::starts::Starts;
 use quorate_member::primitive::{
     Action, Carrier, Cutoff, MemberReader, Opening, Parameters, PrepareRefused, Unsaved,
 };
+use quorate_member::primitive::{FileGroup, PREFLIGHT_MAX};
 use quorate_member::site::Site;
 use quorate_member::stop_check::Remains;
 
@@ -173,8 +174,10 @@ impl Adapters {
 
     /// Returns the directories whose disks the member needs. A chain's node usually has no gate to name one.
     pub(crate) async fn watched_directories(&self) -> Vec<std::path::PathBuf> {
-        match (self.data_directory(), self.chain()) {
-            (None, Some(chain)) => chain.data_directories().await,
+        match (self.data_directory(), self.guarded.reader()) {
+            (None, Some(reader)) => {
+                reader.files(FileGroup::Disks, PREFLIGHT_MAX).await.unwrap_or_default()
+            }
             (directory, _) => Vec::from_iter(directory.map(ToOwned::to_owned)),
         }
     }
@@ -292,11 +295,6 @@ impl Adapters {
             self.by_kind.entry(kind).or_insert_with(listed);
         }
         self
-    }
-
-    /// Tells every adapter the new client address of another member.
-    pub(crate) fn note_address(&self, member: &MemberId, address: &str) {
-        self.cluster_views().for_each(|cluster| cluster.note_address(member, address));
     }
 
     fn cluster_views(&self) -> impl Iterator<Item = &dyn ClusterView> {

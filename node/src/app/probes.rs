@@ -131,7 +131,6 @@ impl Probes {
                     continue;
                 }
                 tracing::info!(%member, address = address.client, "learned a member's address from the charter");
-                self.adapters.note_address(&member, &address.client);
                 let probe = Probe::recorded(&member, &address, &self.configured);
                 if let Some(probe) = probe.filter(|_| !is_private) {
                     running

@@ -2,6 +2,7 @@
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Version;
+use quorate_member::primitive::starts::StartStep;
 
 use super::{Chore, Intent, Memory, Snapshot, WorkHalt, Worker};
 use crate::execute::{reapply, undo};
@@ -76,7 +77,7 @@ impl Worker {
                 memory.following.begin_attempt();
                 Box::pin(async move {
                     let starts = adapters.starts().ok_or("the system has no such start")?;
-                    starts.follow(kind, &survivor).await
+                    starts.perform(StartStep::Follow(kind, &survivor)).await
                 })
             }
             Chore::Relist => Box::pin(memory.relisting.begin(self)),

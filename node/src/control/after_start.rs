@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use quorate_member::primitive::starts::StartStep;
+
 use crate::adapters::Adapters;
 
 /// The pause between two looks at the member, and the timeout of its probe.
@@ -11,9 +13,9 @@ const LOOK: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the agent does.
 pub(crate) async fn complete_starts(adapters: Adapters) {
-    let step = adapters.starts().and_then(|starts| starts.profile().after_start);
-    let (Some(step), Some(service), Some(probe)) =
-        (step, adapters.remains.service(), &adapters.remains.probe)
+    let starts = adapters.starts().filter(|starts| starts.profile().completes);
+    let (Some(starts), Some(service), Some(probe)) =
+        (starts, adapters.remains.service(), &adapters.remains.probe)
     else {
         return std::future::pending().await;
     };
@@ -25,7 +27,7 @@ pub(crate) async fn complete_starts(adapters: Adapters) {
         if run.is_none() {
             done = None;
         } else if run != done && adapters.agent().is_armed() && probe.confirms_health(LOOK).await {
-            match step.after_start().await {
+            match starts.perform(StartStep::Complete).await {
                 Ok(()) => done = run,
                 Err(why) => tracing::warn!(why, "the step is repeated"),
             }

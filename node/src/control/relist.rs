@@ -11,7 +11,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::number::DecisionNumber;
 use quorate_member::followed::Followed;
-use quorate_member::primitive::starts::KeptList;
+use quorate_member::primitive::starts::{KeptList, StartStep, Starts};
 use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
@@ -90,7 +90,7 @@ impl Relisting {
     }
 }
 
-pub(super) fn kept_list(adapters: &Adapters) -> Option<KeptList<'_>> {
+pub(super) fn kept_list(adapters: &Adapters) -> Option<KeptList> {
     adapters.starts()?.profile().list
 }
 
@@ -99,12 +99,13 @@ async fn update(
     living: &BTreeSet<MemberId>,
     data_dir: &Path,
 ) -> Result<(), String> {
-    let list = kept_list(adapters).ok_or("the system keeps no list of members")?;
-    if list.steps.lists(living).await? {
+    let kept = adapters.starts().zip(kept_list(adapters));
+    let (starts, list) = kept.ok_or("the system keeps no list of members")?;
+    if starts.lists(living).await? {
         if Followed::read(data_dir) != Followed::Updating {
             return Ok(());
         }
-    } else if living.len() == 1 && !lists_one_more(&list, living).await? {
+    } else if living.len() == 1 && !lists_one_more(starts, &list, living).await? {
         return Ok(());
     }
     if !adapters.agent().is_armed() {
@@ -113,7 +114,7 @@ async fn update(
         );
     }
     Followed::Updating.write(data_dir)?;
-    list.steps.relist(living).await?;
+    starts.perform(StartStep::Relist(living)).await?;
     if let Some(limit) = list.restart_within {
         let service = adapters.remains.service().ok_or("this agent does not manage its member")?;
         let wait = Wait::at_most(limit, RETRY);
@@ -126,10 +127,14 @@ async fn update(
 
 /// Returns whether the survivor lists itself and one other member, as a failed rejoin leaves it.
 /// Only that list is safe to cut: neither of two can commit without the other (*one-survivor*).
-async fn lists_one_more(list: &KeptList<'_>, alone: &BTreeSet<MemberId>) -> Result<bool, String> {
+async fn lists_one_more(
+    starts: &dyn Starts,
+    list: &KeptList,
+    alone: &BTreeSet<MemberId>,
+) -> Result<bool, String> {
     for member in list.members.keys() {
         let mut pair = alone.clone();
-        if pair.insert(member.clone()) && list.steps.lists(&pair).await? {
+        if pair.insert(member.clone()) && starts.lists(&pair).await? {
             return Ok(true);
         }
     }

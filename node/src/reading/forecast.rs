@@ -75,7 +75,7 @@ impl Forecast {
         }
         add_readings(all, &names, &measured.members);
         let declared = action.declared();
-        // For other actions, an adapter's default position is that of the data before them.
+        // For other actions, an adapter's position is that of the data before them.
         let position = measured.position.filter(|_| measured.replaces_data || declared.is_some());
         let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
         let mut counted = all.clone();

@@ -133,6 +133,7 @@ impl Adapter for SystemAdapter {
             starts: system.starts.as_deref(),
             chain: system.chain.as_deref(),
             others: system.others.as_ref(),
+            position: None,
             rehearsal: system.rehearsal.as_deref(),
             snapshots: system.snapshots.as_deref(),
             joins: system.joins.clone(),

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::id::Digest;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
-use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::starts::{StartProfile, StartStep, Starts};
 use quorate_member::primitive::{
     Action, ConditionResult, MemberReader, Observation, Precondition, Preflight, PrepareRefused,
     Witness,
@@ -208,12 +208,12 @@ struct ClaimsSuccess {
 
 #[async_trait]
 impl Starts for ClaimsSuccess {
-    fn profile(&self) -> StartProfile<'_> {
+    fn profile(&self) -> StartProfile {
         let needs = StartKind::ALL.iter().copied().filter(|_| self.has_start == Some(true));
         StartProfile { needs: needs.collect(), ..StartProfile::default() }
     }
 
-    async fn follow(&self, _: StartKind, _: &MemberId) -> Result<(), String> {
+    async fn perform(&self, _: StartStep<'_>) -> Result<(), String> {
         Err("this scene runs only the survivor's agent".to_owned())
     }
 }

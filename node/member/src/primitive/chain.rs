@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -38,11 +37,6 @@ pub trait Chain: Send + Sync + fmt::Debug {
     /// Returns the digest of the own node's state after the block at `height`, if the node tells it.
     async fn state_digest(&self, _height: u64, _deadline: Duration) -> Option<Word> {
         None
-    }
-
-    /// Returns the directories of the own node's data, as far as its configuration shows them.
-    async fn data_directories(&self) -> Vec<PathBuf> {
-        Vec::new()
     }
 
     /// Describes the stall in `state`: who is missing, and what is tried or why nothing is.

@@ -20,13 +20,6 @@ pub trait ClusterView: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Returns the current revision or height of this agent's member, if it has one and answers.
-    ///
-    /// The agent polls it, so it must be cheap.
-    async fn position(&self, _deadline: Duration) -> Option<u64> {
-        None
-    }
-
     /// Returns the version of the program that each member runs, by member; `None` for one that does
     /// not answer. It is empty if the adapter knows no versions. No effect.
     async fn versions(&self, _deadline: Duration) -> BTreeMap<String, Option<String>> {
@@ -42,9 +35,6 @@ pub trait ClusterView: Send + Sync + fmt::Debug {
     ) -> BTreeMap<MemberId, bool> {
         BTreeMap::new()
     }
-
-    /// Records the client address, `host:port`, at which the charter now has another member.
-    fn note_address(&self, _member: &MemberId, _address: &str) {}
 }
 
 /// The role of an adapter that finds the faults which trigger playbooks.

@@ -12,8 +12,6 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, ReadingProblem};
 use quorate_proto::pb::v1::HostCheck;
 
-use crate::host::OtherData;
-
 /// The name under which `doctor` reports [`MemberReader::limits`].
 pub const LIMIT: &str = "limit";
 
@@ -83,6 +81,11 @@ pub enum DiskRead<'a> {
     /// The member's own, also while a start is under way, in a time that does not grow with the data. The
     /// reading need not look for damage that the member itself finds when it starts.
     ForStart,
+    /// The member's own, for a procedure that holds its [lock](crate::host::disk_lock). It may change the files.
+    Held,
+    /// A backup, of which only each relative path is known, with the time of its last write in seconds since 1970.
+    /// The reading is empty. It fails if the member, with its present settings, would ignore that data.
+    Listing(&'a BTreeMap<PathBuf, u64>),
     /// A copy in this folder.
     Copy(&'a Path),
     /// Any data. The reading has only a role, if the member's settings alone decide that.
@@ -124,6 +127,8 @@ pub enum Symptom {
 pub enum FileGroup {
     /// Every directory in which its program keeps data, if it can have several.
     Data,
+    /// The directories whose disks it needs, for a member without a gate to name one.
+    Disks,
     /// The PEM files of the certificates that it presents.
     Certificates,
     /// The files with which a validator signs and remembers what it has signed. They outlast every
@@ -156,7 +161,8 @@ pub struct ReaderStyle {
     pub opens_disk: bool,
 }
 
-/// The primitives that read this agent's member. Only [`open_disk`](Self::open_disk) may change its files.
+/// The primitives that read this agent's member. Only [`open_disk`](Self::open_disk) and [`DiskRead::Held`]
+/// may change its files.
 #[async_trait]
 pub trait MemberReader: Send + Sync + fmt::Debug {
     /// Returns how this reader differs from others.
@@ -221,20 +227,6 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// Signing files are lost or outdated, so a start could sign twice. The text names the next step.
     async fn files(&self, _group: FileGroup, _deadline: Duration) -> Result<Vec<PathBuf>, String> {
         Ok(Vec::new())
-    }
-
-    /// Returns the further directories whose contents are replaced together with the main one's.
-    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
-        Ok(Vec::new())
-    }
-
-    /// Checks that the member, with its present settings, would load the data in a backup. `files` has
-    /// each relative path with the time of its last write, in seconds since 1970.
-    ///
-    /// # Errors
-    /// The member would ignore that data. The text names the setting and the next step.
-    async fn check_files(&self, _files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
-        Ok(())
     }
 
     /// Takes note that the member fails its probe, or else that its agent ends in order.

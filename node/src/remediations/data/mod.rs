@@ -190,10 +190,6 @@ impl Adapter for Data {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl ClusterView for Data {
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.system.position(deadline).await
-    }
-
     async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
         let peers = self.peers.others().into_iter().map(|(name, _)| name.to_string());
         self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await

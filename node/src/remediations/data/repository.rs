@@ -17,6 +17,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::shell;
 use quorate_member::host::join::join_all;
 use quorate_member::primitive::{Action, Precondition, Preflight};
+use quorate_member::primitive::{DiskRead, PREFLIGHT_MAX};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -349,7 +350,10 @@ impl Repository {
         }
         let files = unpacked?;
         let Some(reader) = self.guarded.reader() else { return Ok(()) };
-        reader.check_files(&files).await.map_err(BackupError::Failed)
+        match reader.read_disk(DiskRead::Listing(&files), PREFLIGHT_MAX).await {
+            Err(why) if !why.is_expected() => Err(BackupError::Failed(why.into())),
+            Ok(_) | Err(_) => Ok(()),
+        }
     }
 
     async fn stream(

@@ -96,10 +96,7 @@ impl Data {
 
     /// Leaves the checked and durable new data in the job's work folder.
     pub(super) async fn stage(&self, job: &Job<'_>) -> Result<(), String> {
-        let others = match self.system.guarded.reader() {
-            Some(reader) => reader.other_data().await?,
-            None => Vec::new(),
-        };
+        let others = self.system.other_data().await?;
         Box::pin(self.build(job, others.clone())).await?;
         if others.is_empty() || matches!(job.request, Request::Replay { .. }) {
             return Ok(());

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_attest::id::ProposalId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
+use quorate_member::host::OtherData;
 use quorate_member::host::join::join_all;
 use quorate_member::host::program::Program;
 use quorate_member::primitive::{Cutoff, DiskError, DiskRead, Snapshots};
@@ -29,6 +30,16 @@ impl System {
     /// Returns the adapter's own way to take snapshots, if it has one.
     pub(super) fn snapshots(&self) -> Option<&dyn Snapshots> {
         self.guarded.adapters.iter().find_map(|adapter| adapter.roles().snapshots)
+    }
+
+    /// Returns the further directories whose contents are replaced together with the main one's.
+    pub(super) async fn other_data(&self) -> Result<Vec<OtherData>, String> {
+        // A system with snapshots restores its own, and builds all of its directories from one.
+        let mut roles = self.guarded.adapters.iter().map(|adapter| adapter.roles());
+        match roles.find_map(|roles| roles.rehearsal.filter(|_| roles.snapshots.is_none())) {
+            Some(system) => Ok(system.footprint(false).await?.copied),
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Returns the command `key` with `folder` in `QUORATE_DIR`, if it is configured.

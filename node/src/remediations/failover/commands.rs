@@ -11,7 +11,7 @@ use quorate_member::host::program::Program;
 use quorate_member::last_copy::{self, Discardable};
 use quorate_member::primitive::MemberReader;
 use quorate_member::primitive::step::{Step, StepError};
-use quorate_member::replication::{Demotion, Group, Pace, Replication, Status};
+use quorate_member::replication::{Demotion, Group, Replication, Standby, Status};
 use quorate_member::route::{Route, RouteTable};
 use quorate_member::table::{AdapterConfigError, Table};
 use serde::Deserialize;
@@ -105,19 +105,17 @@ impl Replication for Commands {
         self.promote.env(PRIMARY, member).perform(step).await.map(drop)
     }
 
-    async fn follow(
-        &self,
-        standby: &MemberId,
-        primary: &MemberId,
-        _: Pace,
-        step: &Step,
-    ) -> Result<(), String> {
-        let Some(follow) = &self.follow else { return Ok(()) };
-        follow.env(PEER, standby).env(PRIMARY, primary).succeeds_in(step).await.map(drop)
-    }
-
-    async fn demote(&self, primary: Option<&MemberId>, step: &Step) -> Result<(), String> {
-        let command = self.demote.as_ref().ok_or(NO_DEMOTE)?;
-        command.env(PRIMARY, primary.map_or("", MemberId::as_str)).succeeds_in(step).await.map(drop)
+    async fn follow(&self, standby: Standby<'_>, step: &Step) -> Result<(), String> {
+        let command = match standby {
+            Standby::Running { member, primary, .. } => {
+                let Some(follow) = &self.follow else { return Ok(()) };
+                follow.env(PEER, member).env(PRIMARY, primary)
+            }
+            Standby::Stopped { primary } => {
+                let demote = self.demote.as_ref().ok_or(NO_DEMOTE)?;
+                demote.env(PRIMARY, primary.map_or("", MemberId::as_str))
+            }
+        };
+        command.succeeds_in(step).await.map(drop)
     }
 }

@@ -7,7 +7,7 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
 use quorate_member::copies::Copies;
 use quorate_member::primitive::DiskRead;
-use quorate_member::replication::{Demotion, Group, Pace, Status};
+use quorate_member::replication::{Demotion, Group, Pace, Standby, Status};
 
 use super::survey::ReplicationSurvey;
 use crate::action::Order;
@@ -91,7 +91,8 @@ pub(super) async fn unblock(
     delayed.truncate(leading.awaited.saturating_sub(standbys.len() - delayed.len()));
     let mut done = Vec::new();
     for standby in delayed {
-        group.driver.follow(standby, primary, Pace::AtOnce, &order.step()).await?;
+        let hastened = Standby::Running { member: standby, primary, pace: Pace::AtOnce };
+        group.driver.follow(hastened, &order.step()).await?;
         done.push(format!(
             "{standby} replayed its delayed WAL at once, because commits wait for it"
         ));

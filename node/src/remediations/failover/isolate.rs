@@ -17,7 +17,7 @@ use quorate_member::primitive::{
     Action, Measure, Observation, Parameter, Parameters, Precondition, Preflight, PrepareRefused,
     Witness,
 };
-use quorate_member::replication::Group;
+use quorate_member::replication::{Group, Standby};
 use quorate_member::service::Service;
 use quorate_platform::wait::Wait;
 
@@ -240,7 +240,8 @@ impl Isolate {
         if let Return::Demoted(group, primary) = self.way_back().await? {
             self.stop(order).await?;
             kept = Self::keep_copy(group, primary.as_ref(), order).await?;
-            let demoted = group.driver.demote(primary.as_ref(), &order.step()).await;
+            let own = Standby::Stopped { primary: primary.as_ref() };
+            let demoted = group.driver.follow(own, &order.step()).await;
             demoted.map_err(|why| why + &kept)?;
         }
         self.start(order).await.map_err(|why| why + &kept)?;

@@ -16,7 +16,7 @@ use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::{
     Action, Measure, MemberReader, Observation, Precondition, Preflight, PrepareRefused, Witness,
 };
-use quorate_member::replication::{Group, Pace};
+use quorate_member::replication::{Group, Pace, Standby};
 use quorate_platform::wait::Wait;
 use tokio::sync::Mutex;
 
@@ -194,7 +194,8 @@ impl Promote {
         // One standby's failure must keep neither the others nor the clients from the new primary.
         let (mut done, mut errors) = (vec![format!("promoted {next}")], Vec::new());
         for standby in &standbys {
-            errors.extend(driver.follow(standby, next, Pace::Usual, &order.step()).await.err());
+            let standby = Standby::Running { member: standby, primary: next, pace: Pace::Usual };
+            errors.extend(driver.follow(standby, &order.step()).await.err());
         }
         if let Some(route) = &self.group.route {
             errors.extend(route.switch(next, &order.step()).await.err());

@@ -7,7 +7,8 @@ use std::path::Path;
 use quorate_attest::reading::{Fork, Reading};
 use quorate_member::forensic::{REFUTED, STAGING};
 use quorate_member::host::disk_identity::{REPLACING, entries, resolved};
-use quorate_member::membership::{Membership, OldData, Survey};
+use quorate_member::membership::{OldData, Survey};
+use quorate_member::primitive::DiskRead;
 
 use super::Rejoin;
 use crate::action::Order;
@@ -15,22 +16,22 @@ use crate::reading::ended;
 
 impl Rejoin {
     /// Stops the member, and leaves it only data with which it may join. Describes what that is.
-    pub(super) async fn make_room(
-        &self,
-        system: &mut dyn Membership,
-        survey: &Survey,
-        order: &Order,
-    ) -> Result<String, String> {
-        let OldData::SetAside { copies, .. } = &survey.old_data else {
+    pub(super) async fn make_room(&self, survey: &Survey, order: &Order) -> Result<String, String> {
+        let OldData::SetAside { copies, reuse, .. } = &survey.old_data else {
             // The preconditions have found at most the remains of a failed start.
             return self.clear(survey).await.map(|()| "without data".to_owned());
         };
-        // A command that reads the disk locks the data, and the stop would take it for the member.
-        system.hold_data().await?;
+        copies.create_directory()?;
         survey.service.clone()?.stop().await?;
-        let reusable = system.reusable_data().await;
+        let may_keep = match reuse {
+            Some(reuse) => {
+                let own = reuse.reader.read_disk(DiskRead::Held, order.deadline).await;
+                own.is_ok_and(|own| self.may_keep(&own, &reuse.cluster))
+            }
+            None => false,
+        };
         let (proposal, within) = (&order.proposal, order.deadline + order.copy);
-        let old = if reusable.is_some_and(|(own, cluster)| self.may_keep(&own, &cluster)) {
+        let old = if may_keep {
             let copy = copies.keep(proposal, within).await;
             copy.map(|digest| format!("on its old data, with the copy {digest}"))
         } else {

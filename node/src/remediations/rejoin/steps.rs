@@ -5,6 +5,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use quorate_attest::agent_statement::Effect;
+use quorate_member::host::disk_lock::DiskLock;
 use quorate_member::host::patience;
 use quorate_member::membership::{Entry, Membership, Promotion, Survey};
 use quorate_member::primitive::Precondition;
@@ -35,6 +36,8 @@ impl Rejoin {
         let time = order.deadline - UNDO.min(order.deadline / 4);
         let end = begin + time + survey.transfer.min(order.copy);
         let joining = self.join(&mut *system, &survey, (prepared, order), end);
+        // A command that reads the disk locks the data, and the stop would take it for the member.
+        let joining = DiskLock::during(self.joiner.disk.as_ref(), Box::pin(joining));
         let why = match order.unless_abandoned(joining).await {
             Some(Ok(found)) => return Execution::applied(found),
             Some(Err(why)) => [survey.doubts.as_slice(), &[why]].concat().join("; "),
@@ -71,7 +74,7 @@ impl Rejoin {
         end: Instant,
     ) -> Result<String, String> {
         let step = Step { end, ..order.step() };
-        let data = self.make_room(system, survey, order).await?;
+        let data = self.make_room(survey, order).await?;
         system.prepare(&step).await?;
         open_gate(&self.gate, &prepared.action, order.token)
             .map_err(|why| format!("cannot mark the directory: {why}"))?;

@@ -145,6 +145,7 @@ impl Case {
         let table: AdapterName = "fake".parse().unwrap();
         let plan = plan_of(&table, &action);
         let joiner = Joiner {
+            disk: None,
             system: Arc::new(system.clone()),
             lineage: Lineage::default(),
             promotion,

@@ -1,7 +1,6 @@
 //! The role [`Chain`], with the charter's names for validators and peers.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,11 +9,10 @@ use quorate_member::host::join::join_all;
 use quorate_member::primitive::chain::{
     Chain, ChainState, Conflict, EVERY_VOTE_SHOWS, Peer, Validator, ValidatorName,
 };
-use quorate_platform::{blocking, resolve};
+use quorate_platform::resolve;
 
 use super::CometAdapter;
 use super::rpc::{Link, Node, within};
-use super::settings::Settings;
 use super::snapshot::Look;
 
 /// The time that the members' names get to resolve.
@@ -43,16 +41,6 @@ impl Chain for CometAdapter {
             peers: self.name_peers(&links, deadline / 2).await,
             peer_minimum: None,
         })
-    }
-
-    async fn data_directories(&self) -> Vec<PathBuf> {
-        let Some(home) = self.home.clone() else { return Vec::new() };
-        let find = move || {
-            let settings = Settings::read(&home).ok().flatten();
-            let database = settings.and_then(|it| Some(home.join(it.text("db_dir")?)));
-            Vec::from_iter([home].into_iter().chain(database))
-        };
-        blocking::run(find).await.unwrap_or_default()
     }
 
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict> {

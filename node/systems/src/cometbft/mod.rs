@@ -213,8 +213,4 @@ impl ClusterView for CometAdapter {
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         Some(Observation::of(&self.witness(deadline).await))
     }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        within(deadline, self.rpc.status()).await.ok().map(|status| status.height)
-    }
 }

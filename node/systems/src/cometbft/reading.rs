@@ -31,6 +31,19 @@ pub(super) enum Standing {
     Out(String),
 }
 
+impl CometAdapter {
+    /// Returns the node's home, and the folder of its database.
+    async fn directories(&self) -> Vec<PathBuf> {
+        let Some(home) = self.home.clone() else { return Vec::new() };
+        let find = move || {
+            let settings = Settings::read(&home).ok().flatten();
+            let database = settings.and_then(|it| Some(home.join(it.text("db_dir")?)));
+            Vec::from_iter([home].into_iter().chain(database))
+        };
+        blocking::run(find).await.unwrap_or_default()
+    }
+}
+
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl MemberReader for CometAdapter {
@@ -64,10 +77,11 @@ impl MemberReader for CometAdapter {
     }
 
     async fn files(&self, group: FileGroup, deadline: Duration) -> Result<Vec<PathBuf>, String> {
-        if group != FileGroup::Signing {
-            return Ok(Vec::new());
+        match group {
+            FileGroup::Signing => self.signing.files(self.own.key.is_some(), deadline / 2).await,
+            FileGroup::Disks => Ok(self.directories().await),
+            FileGroup::Data | FileGroup::Certificates => Ok(Vec::new()),
         }
-        self.signing.files(self.own.key.is_some(), deadline / 2).await
     }
 
     async fn diagnose(&self, symptom: Symptom, deadline: Duration) -> Option<Trouble> {

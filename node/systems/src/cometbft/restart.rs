@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_member::host::patience;
-use quorate_member::primitive::cluster::ClusterView as _;
 use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
 use quorate_member::primitive::{Action, PrepareRefused, Witness};
 
 use super::reading::{CATCHING_UP, Standing};
+use super::rpc::within;
 use super::snapshot::Look;
 use super::{CHAIN, CometAdapter, OWN_HEIGHT};
 
@@ -72,7 +72,7 @@ impl CometAdapter {
         // To wait here would keep the slot from the restart that ends the stall.
         if now.is_overdue() {
             let stall = self.stall(ASK).await;
-            if self.position(ASK).await > Some(height) {
+            if within(ASK, self.rpc.status()).await.is_ok_and(|status| status.height > height) {
                 return Err("the chain has only just gone on after a stall".to_owned());
             }
             let found = if stall.waits_for_others { Found::Reached } else { Found::Stuck };

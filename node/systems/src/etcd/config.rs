@@ -71,6 +71,7 @@ pub fn build(site: &Site<'_>, mut table: Table) -> Result<System, AdapterConfigE
     let restore_program = restore_program.map(|program| site.path(&program));
     let etcd = EtcdAdapter {
         restore_program,
+        cluster: Some(site.cluster.clone()),
         agent_dir: Some(site.data_dir.to_owned()),
         lineage: Lineage::new(table.agent()),
         etcdctl,

@@ -56,6 +56,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::id::ClusterId;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_member::copies::Copies;
@@ -99,7 +100,7 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
     hands_on: false,
 };
 
-/// The longest wait for the member before its revision is read from its disk.
+/// The longest wait for a short call to the own member.
 const POSITION: Duration = Duration::from_secs(1);
 
 /// The primitives of the etcd member beside this agent, and through it of its cluster.
@@ -107,7 +108,9 @@ const POSITION: Duration = Duration::from_secs(1);
 struct EtcdAdapter {
     member: String,
     own: Client,
-    /// Shared by all clones, because amendments add and move members.
+    /// The cluster under which the charter has the members' addresses.
+    cluster: Option<ClusterId>,
+    /// Shared by all clones, so that each peer needs one login.
     peers: Arc<watch::Sender<BTreeMap<String, Client>>>,
     copies: Copies,
     store: Store,
@@ -150,6 +153,7 @@ impl EtcdAdapter {
         Ok(Self {
             member: member.to_owned(),
             own: client("url", &config.url)?,
+            cluster: None,
             peers: Arc::new(watch::Sender::new(peers.collect::<Result<_, _>>()?)),
             store: Store::new(&config.data_dir),
             copies: Copies::new(config.data_dir, config.forensic_dir),
@@ -168,14 +172,23 @@ impl EtcdAdapter {
 
     /// The member of a name, if it is known how to ask it.
     fn client(&self, name: &str) -> Option<Client> {
-        if name == self.member {
-            Some(self.own.clone())
-        } else {
-            self.peers.borrow().get(name).cloned()
-        }
+        if name == self.member { Some(self.own.clone()) } else { self.peers().remove(name) }
     }
 
+    /// Returns the other members. The charter's address of one replaces the configured one.
     fn peers(&self) -> BTreeMap<String, Client> {
+        let moved = self.cluster.iter().flat_map(|it| self.lineage.agent.moved_members(it));
+        for (member, address) in moved.filter(|(member, _)| member.as_str() != self.member) {
+            let known = self.peers.borrow().get(member.as_str()).cloned();
+            let like = &known.as_ref().unwrap_or(&self.own).server;
+            let scheme = if like.is_secure() { "https" } else { "http" };
+            if let Ok(client) =
+                Client::new(&format!("{scheme}://{}", address.client), like.access())
+                && known.is_none_or(|it| it.server.authority() != client.server.authority())
+            {
+                self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
+            }
+        }
         self.peers.borrow().clone()
     }
 
@@ -252,21 +265,6 @@ impl ClusterView for EtcdAdapter {
         Some(Observation { signals: values.map(measure).into() })
     }
 
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        let revision = match self.own.status(POSITION.min(deadline / 2)).await {
-            Ok(status) => {
-                if status.leader != 0 {
-                    self.own.try_password(POSITION.min(deadline / 3)).await;
-                }
-                status.header?.revision
-            }
-            // A start that the cluster turned away leaves a store without members. Its revision
-            // must not replace the last one of the host that was lost.
-            Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
-        };
-        u64::try_from(revision).ok()
-    }
-
     async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
         let mut members = self.peers();
         members.insert(self.member.clone(), self.own.clone());
@@ -284,13 +282,5 @@ impl ClusterView for EtcdAdapter {
         deadline: Duration,
     ) -> BTreeMap<MemberId, bool> {
         self.other_voters(members, deadline).await
-    }
-
-    fn note_address(&self, member: &MemberId, address: &str) {
-        let like = self.client(member.as_str()).unwrap_or_else(|| self.own.clone()).server;
-        let scheme = if like.is_secure() { "https" } else { "http" };
-        if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
-            self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
-        }
     }
 }

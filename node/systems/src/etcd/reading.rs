@@ -133,7 +133,7 @@ impl MemberReader for EtcdAdapter {
                 files.dedup();
                 files
             }
-            FileGroup::Signing => Vec::new(),
+            FileGroup::Disks | FileGroup::Signing => Vec::new(),
         })
     }
 
@@ -141,7 +141,9 @@ impl MemberReader for EtcdAdapter {
         match of {
             DiskRead::Whole => Ok(self.disk_reading().await?.reading),
             DiskRead::ForStart => Ok(self.disk_reading_by(wal::skim_beyond).await?.reading),
-            DiskRead::Copy(_) | DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+            DiskRead::Held | DiskRead::Listing(_) | DiskRead::Copy(_) | DiskRead::AnyData => {
+                Err(DiskError::Unsupported(None))
+            }
         }
     }
 }

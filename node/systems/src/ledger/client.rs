@@ -12,16 +12,16 @@ use quorate_proto::foreign::ledger::read_service_client::ReadServiceClient;
 use quorate_proto::foreign::ledger::vault_service_client::VaultServiceClient;
 use quorate_proto::foreign::ledger::write_service_client::WriteServiceClient;
 use quorate_proto::foreign::ledger::{
-    CheckIntegrityRequest, CheckIntegrityResponse, GetBlindingKeyRehashStatusRequest,
-    GetBlockRequest, GetClusterInfoRequest, GetClusterInfoResponse, GetNodeInfoRequest,
-    GetNodeInfoResponse, GetTipRequest, GetTipResponse, GetVaultRequest, HealthCheckRequest,
-    HealthCheckResponse, JoinClusterRequest, JoinClusterResponse, LeaveClusterRequest,
-    LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse, ListOrganizationsRequest,
-    ListOrganizationsResponse, ListRelationshipsRequest, ListRelationshipsResponse,
-    ListVaultsRequest, ListVaultsResponse, OrganizationSlug, RaftAppendEntriesRequest,
-    RaftAppendEntriesResponse, RaftVote, RaftVoteRequest, RaftVoteResponse, ReadRequest,
-    ReadResponse, RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug, WriteRequest,
-    WriteResponse,
+    BlockHeader, CheckIntegrityRequest, CheckIntegrityResponse, GetBlindingKeyRehashStatusRequest,
+    GetBlockRangeRequest, GetBlockRequest, GetClusterInfoRequest, GetClusterInfoResponse,
+    GetNodeInfoRequest, GetNodeInfoResponse, GetTipRequest, GetTipResponse, GetVaultRequest,
+    HealthCheckRequest, HealthCheckResponse, JoinClusterRequest, JoinClusterResponse,
+    LeaveClusterRequest, LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse,
+    ListOrganizationsRequest, ListOrganizationsResponse, ListRelationshipsRequest,
+    ListRelationshipsResponse, ListVaultsRequest, ListVaultsResponse, OrganizationSlug,
+    RaftAppendEntriesRequest, RaftAppendEntriesResponse, RaftVote, RaftVoteRequest,
+    RaftVoteResponse, ReadRequest, ReadResponse, RecoverVaultRequest, RecoverVaultResponse,
+    UserSlug, VaultSlug, WriteRequest, WriteResponse,
 };
 use tonic::{Code, Response, Status};
 
@@ -252,6 +252,23 @@ impl Client {
         let request = GetBlockRequest { organization, vault, height: 1 };
         let ask = |channel| async move { ReadServiceClient::new(channel).get_block(request).await };
         Ok(self.call(deadline, ask).await?.block.is_some())
+    }
+
+    /// Returns the headers of those of a vault's blocks that the node has. One that lags asks its leader.
+    pub(super) async fn headers(
+        &self,
+        vault: Vault,
+        (start_height, end_height): (u64, u64),
+        deadline: Duration,
+    ) -> Result<Vec<BlockHeader>, String> {
+        let (organization, vault) = (organization(vault), vault_slug(vault));
+        let request = GetBlockRangeRequest { organization, vault, start_height, end_height };
+        let ask = |channel| async move {
+            let mut read =
+                ReadServiceClient::new(channel).max_decoding_message_size(PAGE_BYTES_MAX);
+            read.get_block_range(request).await
+        };
+        Ok(self.call(deadline, ask).await?.blocks.into_iter().filter_map(|it| it.header).collect())
     }
 
     /// `HealthService.Check` of a vault. A word of the server; used against it only.

@@ -20,6 +20,7 @@ use quorate_member::transport::Server;
 use serde::Deserialize;
 
 use super::Ledger;
+use super::blocks::Blocks;
 use super::change::Changes;
 use super::client::Client;
 use super::cluster::{Node, Vault};
@@ -172,6 +173,7 @@ pub(crate) fn build(site: &Site<'_>, mut table: Table) -> Result<System, Adapter
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     let ledger = Ledger {
         directory: directory.or_else(|| site.gate.directory.clone()),
+        blocks: Blocks::default(),
         ids: OwnIds::new(site.data_dir, table.agent()),
         footprint: Footprint::new(site.data_dir, Writing::Flushes),
         agent: table.agent(),

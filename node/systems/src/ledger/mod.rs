@@ -12,6 +12,7 @@
 //! What is safe depends on the node's [`version`]. No node is relied on alone, so every measurement asks the
 //! whole [`cluster`].
 
+mod blocks;
 mod catch_up;
 mod change;
 mod client;
@@ -43,6 +44,7 @@ use quorate_member::primitive::{
 };
 use quorate_member::service::Service;
 
+use self::blocks::Blocks;
 use self::cluster::{Cluster, Node, ask};
 pub(crate) use self::config::build;
 use self::declare::Declare;
@@ -101,6 +103,7 @@ struct Ledger {
     declare: Option<Arc<Declare>>,
     /// The own member's data directory, if the configuration names it.
     directory: Option<PathBuf>,
+    blocks: Blocks,
     ids: OwnIds,
     footprint: Footprint,
     agent: AgentLink,
@@ -129,10 +132,5 @@ impl Ledger {
 impl ClusterView for Ledger {
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         Some(Observation::of(&self.ask(deadline).await.witness()))
-    }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        let says = self.own_status(deadline).await.ok()?;
-        (says.is_member() && says.emptied().is_none()).then(|| says.position())
     }
 }

@@ -1,4 +1,5 @@
-//! The node's readings. The position is the sum of its vaults' heights; the API shows no history.
+//! The node's readings. The position is the sum of its vaults' heights, without the [`blocks`](super::blocks)
+//! that it lacks. The API shows no history.
 //!
 //! A leader that has lost its majority still names itself, so the other voters must confirm it. Only such
 //! a confirmed leader of one Raft group says that it serves. Its voters may be fewer than the charter's.
@@ -24,6 +25,8 @@ use super::version::Version;
 
 /// The time that the other nodes get to name their leader.
 const OTHERS: Duration = Duration::from_secs(1);
+const REPLACE: &str = "hold it, remove it, and add it again on a copy of a sound member \
+                       (docs/systems/inferadb-ledger.md)";
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -37,11 +40,21 @@ impl MemberReader for Ledger {
             };
             format!("{why}; {next}, or check it in `nodes` of [adapter.inferadb-ledger]")
         })?;
-        let has_quorum = self.has_quorum(&own, OTHERS.min(deadline / 4)).await;
+        let rest = OTHERS.min(deadline / 4);
+        let (has_quorum, short) =
+            tokio::join!(self.has_quorum(&own, rest), self.shortfall(&own, rest));
+        let gap = short.vault.and_then(|vault| {
+            let detail = format!(
+                "it lacks {} blocks and their keys, the first in vault {vault}, because it caught up from a snapshot",
+                short.lacking
+            );
+            Trouble::new("lacks-blocks", detail, REPLACE)
+        });
         let problem = match own.emptied() {
             Some(vault) => {
                 Some(format!("{} its vault {vault}; rejoin it", ReadingProblem::Emptied))
             }
+            None if let Some(gap) = &gap => Some(format!("{}; {}", gap.detail, gap.cure)),
             None if !own.members.contains_key(&own.id) => Some(self.not_added(own.id)),
             None if own.members.get(&own.id) != Some(&true) => {
                 Some("it is not a voter; add it, or wait until it is promoted".to_owned())
@@ -54,7 +67,9 @@ impl MemberReader for Ledger {
                 format!("no majority of the voters follows its leader; {next}")
             }),
         };
-        let mut reading = Reading::at(own.emptied().is_none().then(|| own.position()));
+        let held = own.position().saturating_sub(short.lacking);
+        let mut reading = Reading::at(own.emptied().is_none().then_some(held));
+        reading.trouble = gap.map(Box::new);
         reading.participating = if problem.is_some() { Some(false) } else { has_quorum };
         reading.role = match (own.leader == own.id, has_quorum) {
             // Each vault has a leader of its own.

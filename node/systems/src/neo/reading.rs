@@ -94,6 +94,14 @@ impl MemberReader for NeoAdapter {
     }
 
     async fn files(&self, group: FileGroup, _: Duration) -> Result<Vec<PathBuf>, String> {
+        if group == FileGroup::Disks {
+            let (files, context) = (self.files.clone(), self.context.clone());
+            let find = move || match files {
+                Some(files) => files.database_directory(),
+                None => context?.data_directory().ok(),
+            };
+            return Ok(Vec::from_iter(blocking::run(find).await.ok().flatten()));
+        }
         if group != FileGroup::Signing {
             return Ok(Vec::new());
         }

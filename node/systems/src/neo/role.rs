@@ -1,7 +1,6 @@
 //! The chain as the own node shows it: votes, peers and conflicting signatures.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -36,15 +35,6 @@ impl Chain for NeoAdapter {
             self.listener.note_node(None);
             NO_BLOCK.to_owned()
         })
-    }
-
-    async fn data_directories(&self) -> Vec<PathBuf> {
-        let (files, context) = (self.files.clone(), self.context.clone());
-        let find = move || match files {
-            Some(files) => files.database_directory(),
-            None => context?.data_directory().ok(),
-        };
-        Vec::from_iter(blocking::run(find).await.ok().flatten())
     }
 
     async fn conflicts(&self, _deadline: Duration) -> Vec<Conflict> {

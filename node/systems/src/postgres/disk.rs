@@ -141,7 +141,9 @@ impl MemberReader for DirectoryReader {
         match of {
             DiskRead::Whole | DiskRead::ForStart => Ok(read(&self.data_dir).await?),
             DiskRead::Copy(folder) => Ok(read(folder).await?),
-            DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+            DiskRead::Held | DiskRead::Listing(_) | DiskRead::AnyData => {
+                Err(DiskError::Unsupported(None))
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use quorate_attest::id::MemberId;
 use quorate_member::host::patience;
 use quorate_member::host::program::{CallFailed, Output};
 use quorate_member::primitive::step::{Step, StepError};
+use quorate_member::replication::Standby;
 use quorate_member::replication::{Pace, Replication, Status};
 use tokio::time::Instant;
 
@@ -69,16 +70,17 @@ impl Replication for Postgres {
         }
     }
 
-    async fn follow(
-        &self,
-        standby: &MemberId,
-        primary: &MemberId,
-        pace: Pace,
-        step: &Step,
-    ) -> Result<(), String> {
-        match pace {
-            Pace::Usual => self.point(standby, primary, step).await,
-            Pace::AtOnce => self.hasten(standby, primary, step).await,
+    async fn follow(&self, standby: Standby<'_>, step: &Step) -> Result<(), String> {
+        match standby {
+            Standby::Running { member, primary, pace: Pace::Usual } => {
+                self.point(member, primary, step).await
+            }
+            Standby::Running { member, primary, pace: Pace::AtOnce } => {
+                self.hasten(member, primary, step).await
+            }
+            Standby::Stopped { primary } => {
+                Box::pin(self.rejoin(primary.ok_or("there is no primary to follow")?, step)).await
+            }
         }
     }
 
@@ -87,9 +89,5 @@ impl Replication for Postgres {
         written
             .map(drop)
             .map_err(|why| format!("a test commit failed ({why}); check synchronous_standby_names"))
-    }
-
-    async fn demote(&self, primary: Option<&MemberId>, step: &Step) -> Result<(), String> {
-        Box::pin(self.rejoin(primary.ok_or("there is no primary to follow")?, step)).await
     }
 }

@@ -45,7 +45,7 @@ impl MemberReader for Postgres {
         Ok(match group {
             FileGroup::Data => disk::directories(&self.data_dir).await,
             FileGroup::Certificates => self.kept.lock().await.certificates.clone(),
-            FileGroup::Signing => Vec::new(),
+            FileGroup::Disks | FileGroup::Signing => Vec::new(),
         })
     }
 
@@ -53,7 +53,9 @@ impl MemberReader for Postgres {
         match of {
             DiskRead::Whole | DiskRead::ForStart => Ok(disk::read(&self.data_dir).await?),
             DiskRead::Copy(folder) => Ok(disk::read(folder).await?),
-            DiskRead::AnyData => Err(DiskError::Unsupported(None)),
+            DiskRead::Held | DiskRead::Listing(_) | DiskRead::AnyData => {
+                Err(DiskError::Unsupported(None))
+            }
         }
     }
 

@@ -4,7 +4,7 @@
 //! or outside the cluster, and a backup connects like one. So it is the *writer* once any member has
 //! been seen as a replica, and has no role if every other member has answered as something else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -446,7 +446,11 @@ impl MemberReader for Reader {
 
     async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
         match of {
-            DiskRead::Whole | DiskRead::ForStart => self.read_own_disk().await,
+            DiskRead::Whole | DiskRead::ForStart | DiskRead::Held => self.read_own_disk().await,
+            DiskRead::Listing(files) => {
+                self.settings().await.map_or(Ok(()), |(it, _)| it.check_files(files))?;
+                Ok(Reading::default())
+            }
             DiskRead::Copy(folder) => self.read_stopped(Some(folder)).await,
             DiskRead::AnyData => {
                 Ok(Reading { role: self.configured_role().await, ..Reading::default() })
@@ -475,10 +479,6 @@ impl MemberReader for Reader {
     fn style(&self) -> ReaderStyle {
         let replication = self.is_guarded.load(Ordering::Relaxed).then_some(Replication::Primary);
         ReaderStyle { replication, ..ReaderStyle::default() }
-    }
-
-    async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
-        self.settings().await.map_or(Ok(()), |(settings, _)| settings.check_files(files))
     }
 
     async fn read_unsaved(&self, cutoff: Cutoff, deadline: Duration) -> Option<Unsaved> {

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::health::Trouble;
@@ -19,7 +18,6 @@ pub(super) use quorate_member::host::disk_lock::PATIENCE;
 use quorate_member::lineage::Lineage;
 use quorate_member::own_ids::OwnIds;
 use quorate_member::primitive::alone::WitnessKeys;
-use quorate_member::primitive::cluster::ClusterView;
 use quorate_member::primitive::system::{Survival, System};
 use quorate_member::primitive::{Measure, MemberReader as _, Parameter, Parameters, Witness};
 use quorate_member::probe::Probe;
@@ -140,7 +138,6 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<System, AdapterConf
     Ok(System {
         name: NAME,
         reader: Some(file.clone()),
-        cluster: Some(file.clone()),
         starts: Some(file.clone()),
         restarts: Some(file.clone()),
         joins: Some(file.joiner()),
@@ -210,13 +207,5 @@ impl FileAdapter {
             Wait::until(end, AGAIN).again_or(why).await?;
         }
         Ok(())
-    }
-}
-
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
-impl ClusterView for FileAdapter {
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.read_running(deadline).await.ok()?.position
     }
 }

@@ -10,16 +10,14 @@ use quorate_member::forensic::share_a_volume;
 use quorate_member::host::GateConfig;
 use quorate_member::host::pending::Pending;
 use quorate_member::membership::{
-    Compared, Goal, Joiner, Joins, Membership, OldData, Promotion, Standing, Survey,
+    Compared, Goal, Joiner, Joins, Membership, OldData, Promotion, Reuse, Standing, Survey,
 };
 use quorate_member::primitive::step::Step;
 use quorate_member::primitive::{Precondition, Preflight};
 use quorate_member::service::readiness::until_healthy;
-use tokio::sync::MutexGuard;
 use tokio::time::Instant;
 
-use super::adapter::{FileAdapter, PATIENCE, data_in, witness_of};
-use super::disk::LastReading;
+use super::adapter::{FileAdapter, data_in, witness_of};
 use super::examine::USUAL;
 use super::placeholder::Values;
 
@@ -35,6 +33,7 @@ impl FileAdapter {
         Joiner {
             system: Arc::new(self.clone()),
             lineage: self.lineage.clone(),
+            disk: Some(self.disk.lock()),
             promotion: Promotion::Unlisted,
             copies: true,
             undo: Duration::ZERO,
@@ -102,8 +101,6 @@ impl FileAdapter {
 struct Joining<'a> {
     adapter: &'a FileAdapter,
     donor: Option<Donor>,
-    /// Held while the member's files are changed and it starts.
-    disk: Option<MutexGuard<'a, Option<LastReading>>>,
 }
 
 impl Joining<'_> {
@@ -173,9 +170,15 @@ impl Joins for FileAdapter {
         let witness = witness_of(&donor.as_ref().map(|it| it.reading.clone()).unwrap_or_default());
         let name = donor.as_ref().ok().map(|donor| donor.name.to_string());
         let copies = self.copies.clone().with_others(others);
-        let old_data = OldData::SetAside { copies, has_other_directories: has_others };
+        // Data that was prepared to start alone could found a cluster.
+        let is_plain = matches!(Pending::read(&self.here.state), Ok(None));
+        let reuse = donor.as_ref().ok().filter(|_| self.here.file.join.keeps_data && is_plain);
+        let reuse = reuse.map(|donor| {
+            Box::new(Reuse { reader: Arc::new(self.clone()), cluster: donor.reading.clone() })
+        });
+        let old_data = OldData::SetAside { copies, has_other_directories: has_others, reuse };
         let survey = Survey::new(preflight, witness, old_data, Ok(self.service.clone()));
-        let joining = Joining { adapter: self, donor: donor.ok(), disk: None };
+        let joining = Joining { adapter: self, donor: donor.ok() };
         (Survey { donor: name, ..survey }, Box::new(joining))
     }
 }
@@ -183,24 +186,6 @@ impl Joins for FileAdapter {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Membership for Joining<'_> {
-    async fn hold_data(&mut self) -> Result<(), String> {
-        let it = self.adapter;
-        self.disk = Some(it.disk.take(PATIENCE).await);
-        it.make_directory()?;
-        Ok(())
-    }
-
-    async fn reusable_data(&mut self) -> Option<(Reading, Reading)> {
-        let it = self.adapter;
-        // Data that was prepared to start alone could found a cluster.
-        let is_plain = matches!(Pending::read(&it.here.state), Ok(None));
-        if !it.here.file.join.keeps_data || !is_plain {
-            return None;
-        }
-        let own = Box::pin(it.read_held(self.disk.as_mut()?, it.step)).await.ok()?;
-        Some((own, self.donor.as_ref()?.reading.clone()))
-    }
-
     async fn prepare(&mut self, step: &Step) -> Result<(), String> {
         let it = self.adapter;
         it.here.set_filled(&[])?;
@@ -219,7 +204,6 @@ impl Membership for Joining<'_> {
     }
 
     async fn compare(&mut self, goal: Goal<'_>) -> Compared {
-        self.disk = None;
         let (it, cluster) = (self.adapter, data_in(goal.before));
         let now = it.now().await;
         let standing = match &now {

@@ -11,7 +11,6 @@ use quorate_attest::reading::data::Start;
 use quorate_attest::reading::health::{Peer, Trouble};
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
 use quorate_attest::{mutant, terminal};
-use quorate_member::host::OtherData;
 use quorate_member::host::join::join_all;
 use quorate_member::host::pending::Pending;
 use quorate_member::own_ids::history_of;
@@ -162,23 +161,20 @@ impl MemberReader for FileAdapter {
                 let paths = printed.lines().map(str::trim).filter(|line| !line.is_empty());
                 paths.map(|path| self.here.data.join(path)).collect()
             }
-            FileGroup::Signing => Vec::new(),
+            FileGroup::Disks | FileGroup::Signing => Vec::new(),
         })
-    }
-
-    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
-        self.here.other_data(&self.values()).await
-    }
-
-    async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
-        let files = Vec::from_iter(files.keys().map(PathBuf::as_path));
-        self.here.check_backup(&self.values(), &files).await
     }
 
     async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
         match of {
             DiskRead::Whole => self.read_stopped().await,
             DiskRead::ForStart => Box::pin(self.read_at_gate()).await,
+            DiskRead::Held => Box::pin(self.read_held(&mut None, self.step)).await,
+            DiskRead::Listing(files) => {
+                let files = Vec::from_iter(files.keys().map(PathBuf::as_path));
+                self.here.check_backup(&self.values(), &files).await?;
+                Ok(Reading::default())
+            }
             DiskRead::Copy(_) | DiskRead::AnyData => Err(DiskError::Unsupported(None)),
         }
     }

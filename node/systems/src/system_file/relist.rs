@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use async_trait::async_trait;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::health::Trouble;
-use quorate_member::primitive::starts::{KeptList, MemberList};
+use quorate_member::primitive::starts::KeptList;
 use quorate_member::primitive::{LIMIT, Precondition, Preflight};
 use quorate_member::profile::HostPort;
 use quorate_member::text::list;
@@ -72,12 +71,11 @@ impl FileAdapter {
         Ok((relist, self.values().with(LIST, relist.format(&self.here, &listed)?)))
     }
 
-    pub(super) fn kept_list(&self) -> Option<KeptList<'_>> {
+    pub(super) fn kept_list(&self) -> Option<KeptList> {
         let relist = self.here.file.relist.as_ref()?;
         Some(KeptList {
             members: self.members().into_iter().map(|(name, at)| (name, at.to_string())).collect(),
             restart_within: relist.restart.then_some(self.here.file.start_timeout),
-            steps: self,
         })
     }
 
@@ -94,7 +92,10 @@ impl FileAdapter {
     }
 
     /// Returns the values for `update`, unless the member's configuration lists `members` already.
-    async fn outdated(&self, members: &BTreeSet<MemberId>) -> Result<Option<Values>, String> {
+    pub(super) async fn outdated(
+        &self,
+        members: &BTreeSet<MemberId>,
+    ) -> Result<Option<Values>, String> {
         let (relist, values) = self.listing(members)?;
         let answer = self.here.question(&relist.is_current, &values, ASK).await?;
         Ok(answer.is_none().then_some(values))
@@ -161,15 +162,8 @@ impl FileAdapter {
             Err(why) => unchecked(&why),
         })
     }
-}
 
-#[async_trait]
-impl MemberList for FileAdapter {
-    async fn lists(&self, members: &BTreeSet<MemberId>) -> Result<bool, String> {
-        Ok(self.outdated(members).await?.is_none())
-    }
-
-    async fn relist(&self, members: &BTreeSet<MemberId>) -> Result<(), String> {
+    pub(super) async fn relist(&self, members: &BTreeSet<MemberId>) -> Result<(), String> {
         let (relist, values) = self.listing(members)?;
         tracing::warn!(list = values.get(LIST), "updating the member's list of members");
         self.run(Some(&relist.update), &values, None).await

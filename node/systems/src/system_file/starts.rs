@@ -1,17 +1,19 @@
-//! The other members' start after a first or cold start.
+//! The steps around a member's starts.
+
+use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::start::StartKind;
 use quorate_member::host::pending::Pending;
-use quorate_member::primitive::starts::{AfterStart, StartProfile, Starts};
+use quorate_member::primitive::starts::{StartProfile, StartStep, Starts};
 
 use super::adapter::{FileAdapter, PATIENCE};
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Starts for FileAdapter {
-    fn profile(&self) -> StartProfile<'_> {
+    fn profile(&self) -> StartProfile {
         let file = &self.here.file;
         let first = file.first.is_some().then_some(StartKind::First);
         StartProfile {
@@ -20,11 +22,27 @@ impl Starts for FileAdapter {
                 .chain(file.alone.cold_start.then_some(StartKind::Cold))
                 .collect(),
             begins_history: file.alone.new_history,
-            after_start: file.after_start.is_some().then_some::<&dyn AfterStart>(self),
+            completes: file.after_start.is_some(),
             list: self.kept_list(),
         }
     }
 
+    async fn perform(&self, step: StartStep<'_>) -> Result<(), String> {
+        match step {
+            StartStep::Follow(start, survivor) => self.follow(start, survivor).await,
+            StartStep::Complete => {
+                self.run(self.here.file.after_start.as_ref(), &self.values(), None).await
+            }
+            StartStep::Relist(members) => self.relist(members).await,
+        }
+    }
+
+    async fn lists(&self, members: &BTreeSet<MemberId>) -> Result<bool, String> {
+        Ok(self.outdated(members).await?.is_none())
+    }
+}
+
+impl FileAdapter {
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
         let donor = self.donor(Some(survivor)).await?;
         self.lineage.adopt(donor.reading);
@@ -52,12 +70,5 @@ impl Starts for FileAdapter {
         }
         self.start_unless_running().await?;
         Box::pin(self.enter(&donor.values, None)).await
-    }
-}
-
-#[async_trait]
-impl AfterStart for FileAdapter {
-    async fn after_start(&self) -> Result<(), String> {
-        self.run(self.here.file.after_start.as_ref(), &self.values(), None).await
     }
 }

@@ -64,6 +64,10 @@ pub(crate) struct World {
     pub(crate) stale: BTreeSet<(u64, Key)>,
     /// The replicas that have lost their earlier blocks in a start.
     pub(crate) emptied: BTreeSet<(u64, Key)>,
+    /// The blocks that a snapshot has left out, by node, vault and height.
+    pub(crate) skipped: BTreeSet<(u64, Key, u64)>,
+    /// The nodes that pass `GetBlockRange` to their leader.
+    pub(crate) forwards: BTreeSet<u64>,
     /// The nodes that still answer reads, and apply nothing more.
     pub(crate) crashed: BTreeSet<u64>,
     pub(crate) diverged: BTreeSet<Key>,
@@ -525,7 +529,25 @@ impl ReadService for Node {
         let asked = request.into_inner();
         let replica = (self.id, key(asked.organization, asked.vault));
         let is_gone = self.world.lock().await.emptied.contains(&replica);
-        Ok(Response::new(GetBlockResponse { block: (!is_gone).then_some(Block {}) }))
+        Ok(Response::new(GetBlockResponse { block: (!is_gone).then_some(Block::default()) }))
+    }
+
+    async fn get_block_range(
+        &self,
+        request: Request<GetBlockRangeRequest>,
+    ) -> Answer<GetBlockRangeResponse> {
+        let asked = request.into_inner();
+        let (key, world) = (key(asked.organization, asked.vault), self.world.lock().await);
+        if world.unapplied > 0 {
+            return Err(Status::unavailable("No leader available for forwarding"));
+        }
+        let id = if world.forwards.contains(&self.id) { world.leader } else { self.id };
+        let tip = world.tips.get(&id).and_then(|tips| tips.get(&key)).map_or(0, |tip| tip.0);
+        let blocks = (asked.start_height..=asked.end_height.min(tip))
+            .filter(|height| !world.skipped.contains(&(id, key, *height)))
+            .map(|height| BlockHeader { height, leader_id: Some(NodeId { id: id.to_string() }) })
+            .map(|header| Block { header: Some(header) });
+        Ok(Response::new(GetBlockRangeResponse { blocks: blocks.collect() }))
     }
 
     /// The block hash differs between healthy replicas.

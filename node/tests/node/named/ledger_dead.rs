@@ -66,6 +66,21 @@ async fn the_preflight_has_the_position_the_loss_and_a_log_that_no_new_node_can_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn blocks_that_the_survivor_lacks_or_does_not_show_count_as_lost() {
+    let dead = DeadCluster::new(Version::A2, RESTS).await;
+    let (survivor, action) = (dead.beside("n1", &Permits::default(), ""), dead.declaration());
+    let plan = plan_of(&"inferadb-ledger".parse().expect("a name"), &action);
+    dead.world.lock().await.skipped.extend([(1, (1, 11), 2), (1, (1, 11), 3)]);
+    for (unapplied, kept) in [(3, 0), (0, 13), (3, 13)] {
+        dead.world.lock().await.unapplied = unapplied;
+        let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
+        assert_eq!(preflight.position, Some(kept));
+        let words = format!("{} of its blocks count as lost", 15 - kept);
+        assert!(preflight.warnings.iter().any(|one| one.contains(&words)), "{preflight:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_that_starts_with_less_than_was_voted_on_gets_no_quorum() {
     let loses = r#"[ -e "$0.lose" ] && sed -i 's/^1 10 5/1 10 2/' "${0%/*}/data/global/state.db""#;
     let dead = DeadCluster::new(Version::A2, (loses, RESTS.1)).await;

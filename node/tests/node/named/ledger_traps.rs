@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::Digest;
+use quorate_attest::reading;
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
+use quorate_harness::wait;
 use quorate_member::primitive::PrepareRefused;
 use quorate_member::primitive::witness::Measure;
 use quorate_member::probe::{Probe, Reading};
@@ -452,4 +454,38 @@ async fn a_json_rpc_server_is_up_only_with_a_result() {
     let address = serve(|_| async { WebReply::Hangs }).await;
     let probe: Probe = format!("jsonrpc://{address}/#x").parse().expect("a probe");
     assert_eq!(probe.read(Duration::from_millis(200)).await, Reading::Unreachable);
+}
+
+/// Reads n1 until `holds` is true of its reading.
+async fn reading_when(
+    site: &Site,
+    what: &str,
+    holds: impl Fn(&reading::Reading) -> bool,
+) -> reading::Reading {
+    let reader = site.adapter.roles().reader.expect("a reader");
+    let look = async || reader.read_running(SOON).await.ok().filter(&holds);
+    wait::until(what, EXECUTE, look).await
+}
+
+#[tokio::test]
+async fn a_follower_that_a_snapshot_has_left_without_blocks_does_not_participate() {
+    let site = site(|world| {
+        (world.version, world.leader) = (Version::A2, 2);
+        world.skipped.extend([(1, (1, 11), 2), (1, (1, 11), 3), (1, (1, 11), 4)]);
+        world.forwards.insert(1);
+    })
+    .await;
+    // The leader's blocks must not pass for its own.
+    reading_when(&site, "it is read", |it| it.position == Some(10)).await;
+    site.world.lock().await.forwards.clear();
+    let found = reading_when(&site, "the gap is found", |it| it.position == Some(7)).await;
+    assert_eq!(found.participating, Some(false));
+    let trouble = found.trouble.expect("a trouble");
+    assert!(trouble.detail.contains("lacks 3 blocks") && trouble.detail.contains("1/11"));
+
+    // After a declaration has given them up, the others are copies of it.
+    let gone = [2, 3].into_iter().flat_map(|id| (2..=4).map(move |height| (id, (1, 11), height)));
+    site.world.lock().await.skipped.extend(gone);
+    let sound = reading_when(&site, "no node has them", |it| it.position == Some(10)).await;
+    assert_eq!((sound.participating, sound.trouble), (Some(true), None));
 }

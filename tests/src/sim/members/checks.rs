@@ -22,7 +22,7 @@ pub(super) const STOPPED_WITHIN: Duration = Duration::from_secs(25);
 const RELEASED_WITHIN: Duration = Duration::from_secs(20);
 
 /// The time in which an agent sees that its member has joined.
-const SEEN_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const SEEN_WITHIN: Duration = Duration::from_secs(5);
 
 /// What the story has done to one host.
 #[derive(Debug, Clone, Copy, Default)]

@@ -4,7 +4,8 @@
 //!
 //! 1. The operators make the first start, during a storm. Members crash, hang, lose power together, and are started by
 //!    their managers and by hand. Operators hold and release them. Agents are killed and cut off.
-//! 2. The cluster becomes whole, and loses power. Only the agents bring it back (*progress*), perhaps without one member.
+//! 2. The cluster becomes whole, and the operators propose a start by mistake. Then it loses power. Only the agents bring
+//!    it back (*progress*), perhaps without one member.
 //! 3. If that has left no member dead, the operators isolate one. A second storm strikes this outcast.
 //!
 //! The coordinators have no faults. The [`checks`] judge by the fake members' record.
@@ -13,7 +14,7 @@ mod checks;
 mod operators;
 pub mod system;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ use quorate_attest::log_time::Span;
 use quorate_node::gate::{self, Start};
 use turmoil::Sim;
 
-use self::checks::{Checks, Host, STOPPED_WITHIN};
+use self::checks::{Checks, Host, SEEN_WITHIN, STOPPED_WITHIN};
 use self::operators::{Exit, Outcast};
 use super::agent::AgentMachine;
 use super::coordinator::Machine;
@@ -64,6 +65,8 @@ struct Run {
     gates: Gates,
     checks: Checks,
     outcast: Outcast,
+    /// Whether the operators have yet to make the mistake that the story has asked for.
+    errs: Rc<Cell<bool>>,
     chance: Seed,
     cures: Vec<(Duration, &'static str, Cure)>,
     next_write: Duration,
@@ -113,18 +116,22 @@ impl Run {
         let agents = MEMBERS.map(|it| AgentMachine::new(&stage, it, Seed::fixed(chance.number())));
         agents.iter().for_each(|agent| agent.plug_in(&mut sim, &stage));
         let (outcast, own) = (Rc::new(RefCell::new(None)), Seed::fixed(chance.number()));
-        sim.client("operators", operators::work(Rc::clone(&stage), Rc::clone(&outcast), own));
+        let errs = Rc::default();
+        let work = operators::work(Rc::clone(&stage), Rc::clone(&outcast), Rc::clone(&errs), own);
+        sim.client("operators", work);
         let gates = Gates::new(&stage, &agents, Seed::fixed(chance.number()));
         let checks = Checks::new(&stage, &MEMBERS);
         let (cures, next_write, faults) = Default::default();
-        Self { sim, stage, gates, checks, outcast, chance, cures, next_write, faults }
+        Self { sim, stage, gates, checks, outcast, errs, chance, cures, next_write, faults }
     }
 
     fn play(&mut self, storm: Duration) {
         self.pass(Duration::from_secs(3));
         self.storm(storm, &MEMBERS);
         self.await_cluster("the cluster is whole after the storm", &MEMBERS, true);
-        self.pass(Duration::from_secs(5));
+        self.pass(SEEN_WITHIN + WRITE_EVERY);
+        self.errs.set(true);
+        self.until("the operators withdraw a mistaken start", |run| !run.errs.get());
 
         let (outcast, exit) = (
             self.pick(&MEMBERS),

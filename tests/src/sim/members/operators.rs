@@ -1,7 +1,7 @@
 //! The operators of a run with members. They start the cluster as the planner advises, now and then propose a
 //! start by mistake, and isolate a member when the story says so.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -35,8 +35,13 @@ pub(super) enum Exit {
 /// The member that the operators are to shut out.
 pub(super) type Outcast = Rc<RefCell<Option<(&'static str, Exit)>>>;
 
-/// Works until the run is over.
-pub(super) async fn work(stage: Rc<Stage>, outcast: Outcast, chance: Seed) -> turmoil::Result {
+/// Works until the run is over. The story sets `errs` to ask for one mistaken start.
+pub(super) async fn work(
+    stage: Rc<Stage>,
+    outcast: Outcast,
+    errs: Rc<Cell<bool>>,
+    chance: Seed,
+) -> turmoil::Result {
     let mut duty = Duty::new(&stage, &OPERATORS, chance);
     let mut has_isolated = false;
     while stage.phase() < Phase::Over {
@@ -52,9 +57,11 @@ pub(super) async fn work(stage: Rc<Stage>, outcast: Outcast, chance: Seed) -> tu
             }
         } else if !state.is_started() && state.declaration_in_slot().is_none() {
             Box::pin(start(&duty, &state, outcast)).await;
-        } else if stage.phase() == Phase::Storm && outcast.is_none() && duty.people[0].below(6) == 0
+        } else if errs.get()
+            || stage.phase() == Phase::Storm && outcast.is_none() && duty.people[0].below(6) == 0
         {
             start_by_mistake(&duty.people[0]).await;
+            errs.set(false);
         }
     }
     Ok(())

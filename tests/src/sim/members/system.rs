@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
-use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::starts::{StartProfile, StartStep, Starts};
 use quorate_member::primitive::witness::{Measure, Witness};
 use quorate_member::primitive::{
     Action, ConditionResult, DiskError, DiskRead, MemberReader, Observation, Precondition,
@@ -142,11 +141,11 @@ impl MemberReader for FakeSystem {
 
 #[async_trait]
 impl Starts for FakeSystem {
-    fn profile(&self) -> StartProfile<'_> {
+    fn profile(&self) -> StartProfile {
         StartProfile { needs: StartKind::ALL.to_vec(), ..StartProfile::default() }
     }
 
-    async fn follow(&self, _: StartKind, _: &MemberId) -> Result<(), String> {
+    async fn perform(&self, _: StartStep<'_>) -> Result<(), String> {
         let _act = self.members.act(&self.member, "a start after the survivor");
         self.start().await;
         self.own().process.map(drop).ok_or_else(|| "its gate is closed".to_owned())

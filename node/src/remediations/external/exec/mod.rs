@@ -19,7 +19,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::{CallFailed, Program};
-use quorate_member::primitive::cluster::{ClusterView, Detector};
+use quorate_member::primitive::cluster::Detector;
 use quorate_member::primitive::{
     Action, Finding, MemberReader, Observation, Precondition, Preflight, PrepareRefused, Witness,
 };
@@ -36,6 +36,7 @@ use self::document::{
     ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PreconditionJson, PrepareJson,
     ProbeJson, Request, VerifyJson, request, untargeted, witness_json, witness_of,
 };
+use crate::action::role::Position;
 use crate::action::role::Roles;
 use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
 use crate::remediations::site::AgentSite;
@@ -308,7 +309,8 @@ impl Adapter for ExecAdapter {
 
     fn roles(&self) -> Roles<'_> {
         let reader = self.has_readings.then_some::<&dyn MemberReader>(self);
-        Roles { cluster: Some(self), detector: Some(self), reader, ..Roles::default() }
+        let position = self.has_position.then_some::<&dyn Position>(self);
+        Roles { position, detector: Some(self), reader, ..Roles::default() }
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
@@ -372,11 +374,8 @@ impl Adapter for ExecAdapter {
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
-impl ClusterView for ExecAdapter {
+impl Position for ExecAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
-        if !self.has_position {
-            return self.roles().reader?.read_running(deadline).await.ok()?.position;
-        }
         let request = untargeted("position", Kind::DeclareDead);
         self.ask::<PositionJson>(&request, deadline).await.ok()?.position
     }

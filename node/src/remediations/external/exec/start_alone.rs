@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_member::copies::Copies;
@@ -19,7 +18,7 @@ use quorate_member::peers::Peers;
 use quorate_member::primitive::alone::{
     AloneSettings, Attempt, Depth, Flaw, Liveness, Occasion, Request, Seen, StartAlone,
 };
-use quorate_member::primitive::starts::{StartProfile, Starts};
+use quorate_member::primitive::starts::{StartProfile, StartStep, Starts};
 use quorate_member::primitive::system::{Survival, System};
 use quorate_member::primitive::{Precondition, Preflight, PrepareRefused, Witness};
 use quorate_member::probe::Probe;
@@ -220,12 +219,12 @@ impl StartAlone for ByFlag {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Starts for ByFlag {
-    fn profile(&self) -> StartProfile<'_> {
+    fn profile(&self) -> StartProfile {
         let (needs, begins_history) = (self.starts.clone(), self.new_history);
         StartProfile { needs, begins_history, ..StartProfile::default() }
     }
 
-    async fn follow(&self, _start: StartKind, _survivor: &MemberId) -> Result<(), String> {
+    async fn perform(&self, _: StartStep<'_>) -> Result<(), String> {
         if self.service.is_starting_or_running().await {
             Ok(())
         } else {

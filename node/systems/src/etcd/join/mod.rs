@@ -44,6 +44,7 @@ impl EtcdAdapter {
         Joiner {
             system: Arc::new(self.clone()),
             lineage: self.lineage.clone(),
+            disk: None,
             promotion: Promotion::AfterCatchUp,
             copies: true,
             undo: Duration::ZERO,

@@ -50,6 +50,7 @@ impl Ledger {
         Some(Joiner {
             system: Arc::new(Recoverable { ledger: self.clone(), declare: self.declare.clone()? }),
             lineage: Lineage::default(),
+            disk: None,
             promotion: Promotion::BeforeCatchUp,
             copies: false,
             undo: UNDO_MAX,

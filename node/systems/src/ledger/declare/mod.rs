@@ -118,7 +118,16 @@ impl StartAlone for Recoverable {
         };
         let mut preflight = super::preflight(self.conditions(&declaration, own, &now));
         if request.survives {
-            preflight.position = Some(own.position());
+            // A block that was not seen may be lacking, so the vote must give it up.
+            self.ledger.blocks.hurry();
+            let unseen = self.ledger.shortfall(own, each).await.unseen;
+            preflight.position = Some(own.position().saturating_sub(unseen));
+            preflight.warnings.extend((unseen > 0).then(|| {
+                format!(
+                    "{unseen} of its blocks count as lost: it lacks them after a snapshot, or refuses \
+                     to show them without a leader."
+                )
+            }));
             preflight.warnings.extend(declaration.losses(own));
             let growth = catch_up::obstacle(own, None);
             preflight.warnings.extend(
