@@ -13,6 +13,7 @@ mod init;
 mod live;
 mod offline;
 mod parties;
+mod run;
 mod saved;
 mod secrets;
 mod support;

@@ -81,6 +81,9 @@ struct Options {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(4..=7))]
     #[arg(conflicts_with_all = ["scene", "honest", "recovery", "lifecycle", "disks", "mutants"])]
     parties: Option<u64>,
+    /// With --parties: vote on `run` actions while honest agents and coordinators crash
+    #[arg(long, requires = "parties")]
+    runs: bool,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -115,6 +118,7 @@ impl Options {
             is_disks: self.disks,
             is_members: self.members,
             parties: self.parties,
+            is_runs: self.runs,
             ..usual
         }
     }
@@ -228,7 +232,7 @@ fn row_suffix(options: &Options) -> String {
     } else if options.members {
         "-members".to_owned()
     } else if let Some(count) = options.parties {
-        format!("-{count}-parties")
+        format!("-{count}-parties{}", if options.runs { "-runs" } else { "" })
     } else if options.simulated_hours > Some(1) {
         "-long".to_owned()
     } else if options.recovery {

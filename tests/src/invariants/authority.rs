@@ -242,8 +242,8 @@ impl Authority {
 }
 
 /// The kinds that no observer can evaluate by a probe.
-const UNPROBED: [&str; 6] =
-    ["halt", "resume", "readmit", "revoke-key", "activate-region", "promote-replay"];
+const UNPROBED: [&str; 7] =
+    ["halt", "resume", "readmit", "revoke-key", "activate-region", "promote-replay", "run"];
 
 pub(super) fn class(kind: &str) -> &'static str {
     match kind {

@@ -14,7 +14,7 @@ pub(super) struct Consent {
     founding: Part,
     charter: Part,
     byzantine: BTreeSet<String>,
-    /// Each honest party's setting for restarts.
+    /// Each honest party's setting for restarts and runs.
     restarts: BTreeMap<String, Setting>,
     /// The members whose agents the log convicts of equivocation.
     offenders: BTreeSet<String>,
@@ -97,6 +97,10 @@ impl Consent {
         let is_own = class(kind) == "local"
             && self.owner(proposal).is_some_and(|owner| self.parties_of(votes).contains(owner));
         self.needs(if is_own { self.faults() + 1 } else { self.quorum() }, votes, &what)?;
+        let people = self.parties_among(self.charter.words("operator"), votes).len();
+        if kind == "run" && people < self.quorum() {
+            return Err(format!("{what} has the people of {people} of {} parties", self.quorum()));
+        }
         if kind == "ban-peer" && !self.is_offender(target) && self.byzantine.len() <= self.faults()
         {
             return Err(format!("{what} has no evidence"));
@@ -170,8 +174,8 @@ impl Consent {
         let has_operator = !votes.signers(&operators).is_empty();
         let (kind, target) = (proposal.word("kind"), proposal.word("target"));
         let is_allowed = match (kind, restarts) {
-            ("restart", Setting::Allow) => true,
-            ("restart", Setting::Refuse) => false,
+            ("restart" | "run", Setting::Allow) => true,
+            ("restart" | "run", Setting::Refuse) => false,
             ("ban-peer", _) => has_operator || self.is_offender(target),
             _ => has_operator,
         };
@@ -204,7 +208,15 @@ impl Consent {
 
     /// Returns the parties that have validly signed `note`.
     fn parties_of(&self, note: &Part) -> BTreeSet<&str> {
-        let lines = self.charter.words("operator").chain(self.charter.words("agent"));
+        self.parties_among(self.charter.words("operator").chain(self.charter.words("agent")), note)
+    }
+
+    /// Returns the parties that have signed `note` with a key of these charter `lines`.
+    fn parties_among<'a>(
+        &self,
+        lines: impl Iterator<Item = &'a str>,
+        note: &Part,
+    ) -> BTreeSet<&str> {
         let keys: Vec<Key> = lines.filter_map(|line| Key::read(line.rsplit(' ').next()?)).collect();
         note.signers(&keys).into_iter().filter_map(|name| self.party_of(name)).collect()
     }

@@ -101,7 +101,7 @@ pub enum Event<'a> {
     /// The party of this name follows the protocol.
     HonestParty {
         name: &'a str,
-        /// Its host's setting for restarts. For other kinds the host has the defaults.
+        /// Its host's setting for restarts and runs. For other kinds the host has the defaults.
         restarts: Setting,
     },
     /// The end: what each coordinator says of its state.

@@ -1,4 +1,7 @@
 //! **single-effect**: one remediation of a cluster at a time, from `started` to its terminal record.
+//!
+//! A `run` may end without the hosts that have not started. In turn, a host starts only after the success of all
+//! before it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
@@ -26,8 +29,12 @@ pub(super) struct SingleEffect {
     slots: BTreeMap<String, Slot>,
     /// Each agent's running action.
     under_way: BTreeMap<String, Action>,
-    /// Proposals that an agent has started.
-    started: BTreeSet<String>,
+    /// The agents that have started each proposal.
+    started: BTreeMap<String, BTreeSet<String>>,
+    /// The hosts of each run in turn that have yet to succeed, in their order.
+    turns: BTreeMap<String, Vec<String>>,
+    /// The proposals that a cancellation has ended.
+    cancelled: BTreeSet<String>,
     /// The members that enforce bans without voting. Each one's agent has the same label.
     enforcers: BTreeSet<String>,
     has_parties: bool,
@@ -42,7 +49,11 @@ impl Guarantee for SingleEffect {
         match event {
             Event::Leaf(leaf) => self.leaf(leaf),
             Event::Started(action) => {
-                self.started.insert(action.proposal.clone());
+                self.started
+                    .entry(action.proposal.clone())
+                    .or_default()
+                    .insert(action.agent.clone());
+                self.may_start(action)?;
                 let before = self.under_way.insert(action.agent.clone(), (*action).clone());
                 match self.under_way.values().find(|other| other.number != action.number) {
                     Some(other) => Err(format!(
@@ -79,6 +90,18 @@ impl Guarantee for SingleEffect {
 }
 
 impl SingleEffect {
+    fn may_start(&self, Action { agent, number, proposal, .. }: &Action) -> Result<(), String> {
+        if self.cancelled.contains(proposal) {
+            return Err(format!("{agent} starts {number} after its cancellation"));
+        }
+        match self.turns.get(proposal).and_then(|turns| turns.first()) {
+            Some(next) if next != agent => {
+                Err(format!("{agent} starts {number} before {next} has succeeded"))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
     fn leaf(&mut self, leaf: &Leaf) -> Result<(), String> {
         let cluster = leaf.word("cluster").to_owned();
         match leaf.kind() {
@@ -124,6 +147,7 @@ impl SingleEffect {
                 slot.number, slot.awaited
             ));
         }
+        self.turns.entry(id.clone()).or_insert_with(|| turns(proposal));
         let has_rollback = proposal.words("param").any(|param| param.starts_with("rollback "));
         // An enforcer may apply and lift bans outside the slot, so a continuation need not wait for it.
         let may_spare =
@@ -155,18 +179,30 @@ impl SingleEffect {
             slot.awaited.remove(agent);
             // Its terminal record was written before: it had nothing more to measure.
             let label = agent.rsplit('/').next().unwrap_or_default();
+            if let Some(turns) = self.turns.get_mut(&slot.proposal).filter(|_| is_success(leaf)) {
+                turns.retain(|host| host != label);
+            }
             self.under_way.retain(|of, action| of != label || action.number != slot.number);
         }
     }
 
-    /// Checks that a cancellation frees the slot only of an action that was never started.
+    /// Checks that a cancellation frees the slot only of an action that was never started. The rest of a
+    /// run may be cancelled after other hosts have reported.
     fn cancelled(&mut self, cluster: &str, leaf: &Leaf) -> Result<(), String> {
         let number = leaf.cancelled().unwrap_or_default();
+        let has_started = |slot: &Slot| {
+            let is_left = |host: &String| {
+                !leaf.word("detail").ends_with(" rest-unclaimed")
+                    || slot.awaited.iter().any(|agent| agent.ends_with(&format!("/{host}")))
+            };
+            self.started.get(&slot.proposal).is_some_and(|hosts| hosts.iter().any(is_left))
+        };
+        self.cancelled.extend(leaf.proposal());
         match self.slots.remove(cluster) {
             Some(slot) if slot.number != number => {
                 Err(format!("decision {number} is cancelled, {} holds the slot", slot.number))
             }
-            Some(slot) if self.started.contains(&slot.proposal) => {
+            Some(slot) if has_started(&slot) => {
                 Err(format!("decision {number} is cancelled after its action has started"))
             }
             Some(_) => Ok(()),
@@ -184,6 +220,20 @@ impl SingleEffect {
             self.slots.insert(cluster.to_owned(), *before);
         }
     }
+}
+
+/// Reads the lines `param turn <position> <host>`.
+fn turns(proposal: &Part) -> Vec<String> {
+    let turn = |param: &str| {
+        let (position, host) = param.strip_prefix("turn ")?.split_once(' ')?;
+        Some((position.parse::<u64>().ok()?, host.to_owned()))
+    };
+    BTreeMap::from_iter(proposal.words("param").filter_map(turn)).into_values().collect()
+}
+
+fn is_success(outcome: &Leaf) -> bool {
+    let said = |key| outcome.part("report").map_or("", |report| report.word(key));
+    matches!((said("answer"), said("effect")), (_, "effective") | ("applied", "unmeasured"))
 }
 
 /// `rule <cluster> role-<member> enforcer`.

@@ -74,6 +74,7 @@ mod restarts_on_data;
 mod restored;
 mod revisions;
 mod rolled_back;
+mod runs;
 mod second_choice;
 mod settled_writers;
 mod settlements;
@@ -127,6 +128,9 @@ pub const ALL: &[Scene] = &[
     scene("declare-dead", "members are declared dead, one survives, and one returns", declare_dead::play),
     scene("silent-executor",
         "executors fall silent, and the leader tries to cancel every decision", silent_executor::play),
+    scene("runs", "hosts of a run are unready, claim out of turn, and fall silent", runs::play),
+    scene("outlived-script", "a script outlives its agent, which starts again", runs::outlived),
+    scene("patterns", "a run has values that the host's owner does not allow", runs::patterns),
     scene("lagging", "a survivor lags, and its preflight is missing, over the loss limit or forged", lagging::play),
     scene("marks", "members return on emptied and older disks, and an agent lies about the history", marks::play),
     scene("accepted-loss", "agents and operators ask for actions that may lose data", accepted_loss::play),

@@ -23,6 +23,9 @@ use tokio::sync::Mutex;
 
 use crate::seed::Seed;
 
+/// The target of the one `run` that every host has.
+pub const SCRIPT: &str = "action:deploy";
+
 /// An agent's action on the guarded system.
 #[derive(Debug, Clone)]
 pub struct Activity {
@@ -122,11 +125,21 @@ impl GuardedSystem {
 #[async_trait]
 impl Adapter for GuardedSystem {
     fn describe(&self) -> Description {
-        let mut kinds =
-            vec![Kind::Restart, Kind::CleanDisk, Kind::BanPeer, Kind::Halt, Kind::Resync];
+        let mut kinds = vec![
+            Kind::Restart,
+            Kind::CleanDisk,
+            Kind::BanPeer,
+            Kind::Halt,
+            Kind::Resync,
+            Kind::Run,
+        ];
         kinds.extend(self.reliable);
         let judges = self.reliable.to_vec();
         Description { system: "simulated".into(), kinds, judges, gaps: Vec::new() }
+    }
+
+    fn actions(&self) -> Vec<String> {
+        vec![SCRIPT.to_owned()]
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

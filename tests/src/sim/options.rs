@@ -23,6 +23,8 @@ pub struct RunOptions {
     pub is_members: bool,
     /// The number of [`parties`](super::parties), of which f are Byzantine. Only `storm` counts too.
     pub parties: Option<u64>,
+    /// The parties vote on [`runs`](super::parties::runs) while their hosts crash.
+    pub is_runs: bool,
     /// The number of storms, with quiet minutes between them.
     pub storms: u32,
 }
@@ -37,6 +39,7 @@ impl Default for RunOptions {
             is_disks: false,
             is_members: false,
             parties: None,
+            is_runs: false,
             storms: 1,
         }
     }
@@ -63,7 +66,8 @@ impl Display for RunOptions {
             return write!(f, "--members --storm {}", self.storm.as_secs());
         }
         if let Some(count) = self.parties {
-            return write!(f, "--parties {count} --storm {}", self.storm.as_secs());
+            let runs = if self.is_runs { " --runs" } else { "" };
+            return write!(f, "--parties {count}{runs} --storm {}", self.storm.as_secs());
         }
         let honest = if self.is_honest { "--honest " } else { "" };
         let recovery = if self.is_recovery { "--recovery " } else { "" };

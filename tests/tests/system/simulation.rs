@@ -133,6 +133,16 @@ fn three_of_four_parties_remove_a_censoring_leader_and_ban_its_validator() {
 
 #[test]
 #[ignore = "half a minute"]
+fn no_host_runs_a_script_twice_or_without_consent_despite_crashes_and_a_byzantine_party() {
+    let arguments = ["--parties", "4", "--runs", "--storm", "20", "--reproduce", "1"];
+    let run = Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments).output();
+    let trace = String::from_utf8(run.expect("the simulation runs").stdout).expect("text");
+    assert!(trace.contains("agent-kill") && trace.contains("Started"), "{trace}");
+    assert!(trace.ends_with("no violation\n"), "{trace}");
+}
+
+#[test]
+#[ignore = "half a minute"]
 fn two_of_seven_parties_prevent_neither_a_ban_nor_their_expulsion() {
     let trace = with_parties("7", "2");
     assert!(trace.contains("the Byzantine parties are expelled"), "{trace}");

@@ -10,6 +10,7 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::Sequence;
 use quorate_attest::operator_statement::{Act, ActKind, Automation, Override, Pause, Scope};
+use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -17,6 +18,7 @@ use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
 
 use super::cast::{Cast, agent, operator, voter};
+use super::runs::Terms;
 use super::sight::{BAN_TTL, Sight};
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
@@ -145,6 +147,44 @@ impl<'a> Adversary<'a> {
             }
         }
         self.moves
+    }
+
+    /// Plays one random trick with a `run`.
+    #[must_use]
+    pub fn play_with_runs(mut self) -> Vec<Move> {
+        let party = self.byzantine_party();
+        match (self.chance.below(12), self.victim()) {
+            (0, _) => self.observe(party),
+            (1..=2, _) => self.execute(party),
+            (3, _) => {
+                let (by, number) =
+                    (operator(party), self.sight.decision.as_ref().map(|it| it.number));
+                let body = number.map(|number| Body::Continue { cluster: cluster(), number });
+                self.moves.extend(body.map(|body| Move { by, body }));
+            }
+            (4..=6, Some(proposal)) => self.check(party, &proposal),
+            (7..=8, Some(proposal)) => self.vote(&proposal, VoteChoice::Approve),
+            (9, Some(proposal)) => self.lift(&self.operators(), &proposal),
+            _ => {
+                let by = self.pick(&[operator(party), operator(party), agent(party)]).clone();
+                let terms = Terms::draw(self.cast, self.chance);
+                let proposal = terms.proposal(self.genesis, &by, self.sight.now, self.nonce());
+                self.submit(&by, Body::Open(proposal.clone()));
+                self.check(party, &proposal);
+                self.vote(&proposal, VoteChoice::Approve);
+            }
+        }
+        self.moves
+    }
+
+    /// Signs a passing check for its own host, or in the name of any other.
+    fn check(&mut self, party: u64, proposal: &Proposal) {
+        let (own, other) = (agent(party), agent(*self.pick(&Vec::from_iter(self.cast.all()))));
+        let named = if self.chance.below(3) == 0 { &other } else { &own };
+        let name = self.key(named).vkey().name().clone();
+        let mut preflight = Preflight::of(proposal, name, Purpose::Opened, self.sight.now);
+        preflight.check.push(Check::new(CheckResult::Passed, "check", "it says so"));
+        self.submit(&own, Body::Preflight(self.key(&own).signed(preflight)));
     }
 
     /// Picks an open proposal, and prefers an honest party's.

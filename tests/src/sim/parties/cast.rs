@@ -29,7 +29,7 @@ const START_WITHIN: Span = Span::from_secs(4);
 pub struct Cast {
     /// The Byzantine parties.
     pub byzantine: BTreeSet<u64>,
-    /// The honest parties, each with its host's setting for restarts.
+    /// The honest parties, each with its host's setting for restarts and runs.
     pub honest: BTreeMap<u64, Setting>,
 }
 
@@ -82,11 +82,12 @@ impl Cast {
     #[must_use]
     pub fn consent(&self, genesis: &Genesis, party: u64) -> Consent {
         let consent = Consent::of_operators([genesis.signers[&operator(party)].vkey().clone()]);
-        match self.honest[&party] {
-            Setting::Allow => consent.with_rule(Kind::Restart, Rule::Allow),
-            Setting::OwnOperator => consent,
-            Setting::Refuse => consent.with_rule(Kind::Restart, Rule::Refuse),
-        }
+        let rule = match self.honest[&party] {
+            Setting::Allow => Rule::Allow,
+            Setting::OwnOperator => return consent,
+            Setting::Refuse => Rule::Refuse,
+        };
+        consent.with_rule(Kind::Restart, rule).with_rule(Kind::Run, rule)
     }
 
     /// Founds the deployment. Its second charter expels `expelled`, and only honest parties sign that.

@@ -12,7 +12,7 @@ use quorate_coordinator::replica::handle::Handle;
 use quorate_coordinator::storage::ignored;
 use quorate_core::{Body, Machine};
 use quorate_platform::identity::Role;
-use quorate_proto::client::CallError;
+use quorate_proto::client::{CallError, Route};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1 as pb;
 use tokio::time::{Instant, sleep, timeout};
@@ -45,10 +45,10 @@ pub(super) struct Counts {
 
 /// The callers on one simulated host.
 pub(super) struct Clients {
-    stage: Rc<Stage>,
-    cast: Cast,
+    pub(super) stage: Rc<Stage>,
+    pub(super) cast: Cast,
     counts: Rc<RefCell<Counts>>,
-    chance: Seed,
+    pub(super) chance: Seed,
     by_label: BTreeMap<String, Party>,
 }
 
@@ -153,7 +153,7 @@ impl Clients {
     }
 
     /// Waits a moment. If a Byzantine leader has delayed the work too long, every honest owner ignores it.
-    async fn wait_since(&self, begun: Instant) {
+    pub(super) async fn wait_since(&self, begun: Instant) {
         sleep(LOOK_EVERY).await;
         let leader = self.handles().iter().find_map(Handle::leader);
         let leader = leader.filter(|id| self.cast.byzantine.contains(id));
@@ -168,7 +168,7 @@ impl Clients {
         }
     }
 
-    async fn play(&mut self, moves: Vec<Move>) {
+    pub(super) async fn play(&mut self, moves: Vec<Move>) {
         let mut limited = 0;
         for next in moves {
             let kind = format!("byzantine-{}", kind_of(&next.body));
@@ -181,7 +181,7 @@ impl Clients {
     }
 
     /// Submits a statement to an honest coordinator, and returns the reason if that refuses it.
-    async fn submit(&mut self, Move { by, body }: Move) -> Option<ErrorCode> {
+    pub(super) async fn submit(&mut self, Move { by, body }: Move) -> Option<ErrorCode> {
         let role = if by.starts_with('n') { Role::Agent } else { Role::Operator };
         let (first, chance) = (self.first_honest(), Seed::fixed(self.chance.number()));
         let caller = self.by_label.entry(by.clone()).or_insert_with(|| {
@@ -197,7 +197,7 @@ impl Clients {
         reason(&answer.err()?)
     }
 
-    fn first_honest(&self) -> u64 {
+    pub(super) fn first_honest(&self) -> u64 {
         *self.cast.honest.keys().next().expect("an honest party")
     }
 
@@ -206,12 +206,12 @@ impl Clients {
         self.cast.honest.keys().filter_map(|id| Some(live.get(id)?.handle.clone())).collect()
     }
 
-    fn read<T>(&self, read: impl FnOnce(&Machine, &[Vec<u8>]) -> T) -> Option<T> {
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Machine, &[Vec<u8>]) -> T) -> Option<T> {
         let leaves = self.stage.leaves.borrow();
         self.handles().first()?.machine(|machine| read(machine, &leaves)).ok()
     }
 
-    fn sight(&self) -> Option<Sight> {
+    pub(super) fn sight(&self) -> Option<Sight> {
         self.read(|machine, leaves| Sight::of(&self.cast, machine, leaves, log_time()))
     }
 }
@@ -245,6 +245,16 @@ async fn send(caller: &Party, body: &Body) -> Result<(), CallError> {
                 caller.client_of(caller.stage.coordinators()).veto_everywhere(request).await;
             answers.into_iter().try_for_each(|(_, answer)| answer.map(drop))
         }
+        Body::Preflight(preflight) => {
+            let request = pb::SubmitPreflightRequest { preflight: preflight.to_bytes() };
+            client.submit_preflight(Route::Leader, request).await.map(drop)
+        }
+        Body::Continue { cluster, number } => {
+            let decision =
+                Some(pb::DecisionRef { cluster: cluster.to_string(), number: number.get() });
+            let request = pb::ReissueActionRequest { decision, request_id, ..Default::default() };
+            client.reissue_action(request).await.map(drop)
+        }
         Body::Vote(vote) => call!(submit_vote, SubmitVoteRequest, vote),
         Body::Claim(claim) => call!(claim, ClaimRequest, claim),
         Body::Report(report) => call!(report, ReportRequest, report),
@@ -269,6 +279,8 @@ const fn kind_of(body: &Body) -> &'static str {
         Body::Act(_) => "act",
         Body::Pause(_) => "pause",
         Body::Amend(_) => "amendment",
+        Body::Preflight(_) => "preflight",
+        Body::Continue { .. } => "re-issue",
         _ => "command",
     }
 }

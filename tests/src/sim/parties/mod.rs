@@ -9,16 +9,21 @@
 //! 3. The adversary prepares against the ban. Half of the runs then have its coordinators censor every write.
 //! 4. The honest parties must get one ban approved, and the Byzantine parties expelled, while the tricks go
 //!    on. They ignore a Byzantine leader that delays them, but never a follower.
+//!
+//! With `--runs`, the phases of [`runs`] replace these.
 
 pub mod adversary;
 pub mod cast;
 mod clients;
+pub mod runs;
 pub mod sight;
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_store::disk::torn::TornDisk;
 use turmoil::Sim;
 
 use self::cast::{Cast, agent};
@@ -49,20 +54,12 @@ pub fn run(seed: u64, count: u64, course: RunOptions) -> (Verdict, String) {
     let mut chance = Seed::fixed(seed);
     let cast = Cast::draw(count, &mut chance);
     let censors = chance.below(2) == 0;
-    let mut run = Run::new(seed, cast, chance);
-    run.until(Phase::Storm, "liveness", "the log has evidence");
-    let storm_ends = run.stage.now() + course.storm;
-    while run.stage.now() < storm_ends {
-        run.change_health();
-        run.step();
-    }
-    run.stage.down.borrow_mut().clear();
-    run.stage.enter(Phase::Quiet);
-    run.faulty.tell(None);
-    run.until(Phase::Calm, "liveness", "the adversary has prepared");
-    run.faulty.tell(censors.then_some(Lie::Censors));
-    let begun = run.stage.now();
-    run.until(Phase::Over, "consent", "a ban on valid evidence and an expulsion are approved");
+    let mut run = Run::new(seed, cast, chance, course.is_runs);
+    let begun = if course.is_runs {
+        run.play_runs(course.storm)
+    } else {
+        run.play_ban(course.storm, censors)
+    };
 
     let Run { stage, faulty, watcher, counts, .. } = run;
     let Counts { mut faults, accepted, refused } = counts.take();
@@ -91,12 +88,13 @@ struct Run {
     watcher: Watcher,
     counts: Rc<RefCell<Counts>>,
     honest: Vec<u64>,
+    disks: BTreeMap<u64, TornDisk>,
     chance: Seed,
     next_change: Duration,
 }
 
 impl Run {
-    fn new(seed: u64, cast: Cast, mut chance: Seed) -> Self {
+    fn new(seed: u64, cast: Cast, mut chance: Seed, is_runs: bool) -> Self {
         let mut stage = Stage::new(cast.found(&cast.byzantine));
         cast.introduce(|event| stage.see(event));
         stage.note("everybody", format_args!("{cast:?}"));
@@ -106,8 +104,10 @@ impl Run {
         let stage = Rc::new(stage);
         let mut sim = network(seed, STEP);
         let faulty = ByzantineSet::of(&stage, byzantine, Seed::fixed(!seed));
+        let mut disks = BTreeMap::new();
         for id in stage.genesis.ids() {
             let machine = Machine::new(&stage, id, Duration::from_millis(chance.below(12)));
+            disks.insert(id, machine.disk.clone());
             Machine { proxy: faulty.proxy(id), ..machine }.plug_in(&mut sim, &stage);
         }
         for party in &honest {
@@ -116,10 +116,33 @@ impl Run {
         }
         let counts = Rc::default();
         let mut clients = || Clients::new(&stage, &counts, Seed::fixed(chance.number()));
-        sim.client("adversary", clients().attack());
-        sim.client("owners", clients().defend());
+        if is_runs {
+            sim.client("adversary", clients().attack_runs());
+            sim.client("owners", clients().vote_on_runs());
+        } else {
+            sim.client("adversary", clients().attack());
+            sim.client("owners", clients().defend());
+        }
         let (watcher, next_change) = (Watcher::new(&stage), Duration::ZERO);
-        Self { sim, stage, faulty, watcher, counts, honest, chance, next_change }
+        Self { sim, stage, faulty, watcher, counts, honest, disks, chance, next_change }
+    }
+
+    /// Plays the phases that lead to the ban. Returns when the last one began.
+    fn play_ban(&mut self, storm: Duration, censors: bool) -> Duration {
+        self.until(Phase::Storm, "liveness", "the log has evidence");
+        let storm_ends = self.stage.now() + storm;
+        while self.stage.now() < storm_ends {
+            self.change_health();
+            self.step();
+        }
+        self.stage.down.borrow_mut().clear();
+        self.stage.enter(Phase::Quiet);
+        self.faulty.tell(None);
+        self.until(Phase::Calm, "liveness", "the adversary has prepared");
+        self.faulty.tell(censors.then_some(Lie::Censors));
+        let begun = self.stage.now();
+        self.until(Phase::Over, "consent", "a ban on valid evidence and an expulsion are approved");
+        begun
     }
 
     fn step(&mut self) {
