@@ -176,10 +176,10 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// The member does not answer, or refuses the login. The text names the cause and the next step.
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String>;
 
-    /// Reads what the stopped member would start with: its role, history and position.
+    /// Reads what the stopped member would start with on the data `of`: its role, history and position.
     ///
-    /// The member may be started at any moment, and the call may be dropped. So it must not lock the
-    /// member's files either.
+    /// The call may be dropped. Except for [`DiskRead::Held`], the member may be started at any moment, so the
+    /// call must not lock its files either.
     ///
     /// # Errors
     /// The data cannot be read, or this system has no way to read it.

@@ -12,7 +12,7 @@ use super::version::Version;
 const BLOCKS_MAX: u64 = 20;
 /// The most log entries that a node of version A2 may lack. A snapshot, which every graceful stop takes,
 /// leaves the last 1,000, and no call shows whether one was taken. The rest is for writes during the join.
-const ENTRIES_MAX: u64 = 900;
+pub(super) const ENTRIES_MAX: u64 = 900;
 
 /// The way on for a ledger that can get no new node.
 pub(super) const EXPORT: &str =

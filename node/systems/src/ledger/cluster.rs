@@ -19,7 +19,18 @@ use super::version::Version;
 /// The vaults about which a node is asked at once. By default it refuses more than 100 open calls.
 const AT_ONCE: usize = 8;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[derive(
+    Debug,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    derive_more::Display,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 #[display("{organization}/{slug}")]
 pub(super) struct Vault {
     pub(super) organization: u64,

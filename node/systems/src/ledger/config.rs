@@ -173,7 +173,7 @@ pub(crate) fn build(site: &Site<'_>, mut table: Table) -> Result<System, Adapter
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     let ledger = Ledger {
         directory: directory.or_else(|| site.gate.directory.clone()),
-        blocks: Blocks::default(),
+        blocks: Blocks::new(site.data_dir),
         ids: OwnIds::new(site.data_dir, table.agent()),
         footprint: Footprint::new(site.data_dir, Writing::Flushes),
         agent: table.agent(),

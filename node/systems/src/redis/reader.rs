@@ -446,7 +446,8 @@ impl MemberReader for Reader {
 
     async fn read_disk(&self, of: DiskRead<'_>, _: Duration) -> Result<Reading, DiskError> {
         match of {
-            DiskRead::Whole | DiskRead::ForStart | DiskRead::Held => self.read_own_disk().await,
+            DiskRead::Whole | DiskRead::ForStart => self.read_own_disk().await,
+            DiskRead::Held => Err(DiskError::Unsupported(None)),
             DiskRead::Listing(files) => {
                 self.settings().await.map_or(Ok(()), |(it, _)| it.check_files(files))?;
                 Ok(Reading::default())

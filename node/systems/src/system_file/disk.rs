@@ -47,7 +47,7 @@ enum Beside {
 }
 
 /// The last result, with its time and the digest of the data's file times after it.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct LastReading {
     result: Result<Reading, String>,
     /// The way in which the files differ from those that the member is known to have written.
@@ -72,6 +72,8 @@ impl LastReading {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Disk {
     last: Arc<Mutex<Option<LastReading>>>,
+    /// A copy of `last` for a procedure, which holds the lock without its contents.
+    pub(super) lent: Option<LastReading>,
     /// Ends the command, while one runs.
     command: Arc<watch::Sender<Option<CancellationToken>>>,
     /// The reason why the command could not run for a gate, and its time.
@@ -94,6 +96,11 @@ impl Disk {
     /// Gives a reading `patience` to finish, and then ends it. None begins while the result is held.
     pub(super) async fn take(&self, patience: Duration) -> MutexGuard<'_, Option<LastReading>> {
         disk_lock::take(&self.last, &self.command, patience).await
+    }
+
+    /// Returns a clone that has the last result at hand, unless a reading runs.
+    pub(super) fn lend(&self) -> Self {
+        Self { lent: self.last.try_lock().ok().and_then(|last| last.clone()), ..self.clone() }
     }
 
     /// Returns the same right for a procedure.

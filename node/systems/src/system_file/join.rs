@@ -174,7 +174,8 @@ impl Joins for FileAdapter {
         let is_plain = matches!(Pending::read(&self.here.state), Ok(None));
         let reuse = donor.as_ref().ok().filter(|_| self.here.file.join.keeps_data && is_plain);
         let reuse = reuse.map(|donor| {
-            Box::new(Reuse { reader: Arc::new(self.clone()), cluster: donor.reading.clone() })
+            let reader = Arc::new(Self { disk: self.disk.lend(), ..self.clone() });
+            Box::new(Reuse { reader, cluster: donor.reading.clone() })
         });
         let old_data = OldData::SetAside { copies, has_other_directories: has_others, reuse };
         let survey = Survey::new(preflight, witness, old_data, Ok(self.service.clone()));

@@ -169,7 +169,9 @@ impl MemberReader for FileAdapter {
         match of {
             DiskRead::Whole => self.read_stopped().await,
             DiskRead::ForStart => Box::pin(self.read_at_gate()).await,
-            DiskRead::Held => Box::pin(self.read_held(&mut None, self.step)).await,
+            DiskRead::Held => {
+                Box::pin(self.read_held(&mut self.disk.lent.clone(), self.step)).await
+            }
             DiskRead::Listing(files) => {
                 let files = Vec::from_iter(files.keys().map(PathBuf::as_path));
                 self.here.check_backup(&self.values(), &files).await?;

@@ -78,6 +78,15 @@ async fn blocks_that_the_survivor_lacks_or_does_not_show_count_as_lost() {
         let words = format!("{} of its blocks count as lost", 15 - kept);
         assert!(preflight.warnings.iter().any(|one| one.contains(&words)), "{preflight:?}");
     }
+    // Blocks that came with a few log entries came without a snapshot, so they need not be shown.
+    for (log, height, kept) in [(9, 8, 16), (2_000, 20, 16)] {
+        let mut world = dead.world.lock().await;
+        world.logs.insert(1, log);
+        world.tips.entry(1).or_default().insert((1, 10), (height, 9));
+        drop(world);
+        let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
+        assert_eq!(preflight.position, Some(kept));
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -483,9 +483,26 @@ async fn a_follower_that_a_snapshot_has_left_without_blocks_does_not_participate
     let trouble = found.trouble.expect("a trouble");
     assert!(trouble.detail.contains("lacks 3 blocks") && trouble.detail.contains("1/11"));
 
-    // After a declaration has given them up, the others are copies of it.
-    let gone = [2, 3].into_iter().flat_map(|id| (2..=4).map(move |height| (id, (1, 11), height)));
-    site.world.lock().await.skipped.extend(gone);
-    let sound = reading_when(&site, "no node has them", |it| it.position == Some(10)).await;
+    // A declaration makes it the only voter, and gives them up.
+    let mut world = site.world.lock().await;
+    world.leader = 1;
+    world.members.insert(1, [(1, true)].into());
+    drop(world);
+    let sound = reading_when(&site, "they are given up", |it| it.position == Some(10)).await;
     assert_eq!((sound.participating, sound.trouble), (Some(true), None));
+}
+
+#[tokio::test]
+async fn a_sound_follower_is_not_blamed_for_the_gap_of_the_leader_that_answers_for_it() {
+    let site = site(|world| {
+        (world.version, world.leader) = (Version::A2, 2);
+        world.skipped.extend((1..=5).map(|height| (2, (1, 11), height)));
+        world.forwards.insert(1);
+    })
+    .await;
+    for _ in 0..5 {
+        let reading = reading_when(&site, "it is read", |it| it.position.is_some()).await;
+        assert_eq!((reading.position, reading.trouble), (Some(10), None));
+        tokio::time::sleep(Duration::from_millis(150)).await;
+    }
 }

@@ -118,14 +118,14 @@ impl StartAlone for Recoverable {
         };
         let mut preflight = super::preflight(self.conditions(&declaration, own, &now));
         if request.survives {
-            // A block that was not seen may be lacking, so the vote must give it up.
+            // The vote must give up each block that the survivor may lack.
             self.ledger.blocks.hurry();
-            let unseen = self.ledger.shortfall(own, each).await.unseen;
-            preflight.position = Some(own.position().saturating_sub(unseen));
-            preflight.warnings.extend((unseen > 0).then(|| {
+            let at_risk = self.ledger.shortfall(own, each).await.at_risk;
+            preflight.position = Some(own.position().saturating_sub(at_risk));
+            preflight.warnings.extend((at_risk > 0).then(|| {
                 format!(
-                    "{unseen} of its blocks count as lost: it lacks them after a snapshot, or refuses \
-                     to show them without a leader."
+                    "{at_risk} of its blocks count as lost: it lacks them after a snapshot, or may \
+                     lack them and shows no block without a leader."
                 )
             }));
             preflight.warnings.extend(declaration.losses(own));

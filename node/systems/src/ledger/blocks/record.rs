@@ -1,0 +1,142 @@
+//! The memory of which blocks were seen on the own node, kept in the file `ledger.blocks`.
+
+use quorate_platform::state_file::{Body, Forget, Format, Header};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::super::catch_up::ENTRIES_MAX;
+use super::super::cluster::{NodeStatus, Vault};
+
+/// A node without a leader may refuse to show its blocks, so the memory must outlast a reboot.
+pub(super) const FILE: Format<Record, Forget> = Format::new(
+    "ledger.blocks",
+    Header::Checked("quorate-ledger-blocks", 1..=1),
+    Body::JSON,
+    "the node's blocks are read again",
+);
+/// The blocks that one call asks for.
+const AT_ONCE: u64 = 100;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) node: u64,
+    /// The node's last log entry at the last look.
+    log: Option<u64>,
+    /// The height up to which each vault's blocks were seen or are open.
+    heights: Vec<(Vault, u64)>,
+    /// The stretches that were not seen whole.
+    pub(super) open: Vec<Stretch>,
+}
+
+/// Consecutive blocks of one vault.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub(super) struct Stretch {
+    pub(super) vault: Vault,
+    pub(super) first: u64,
+    pub(super) last: u64,
+    /// Whether they have come so many at once that a snapshot may have brought their heights.
+    pub(super) is_suspect: bool,
+    /// The number of them that the node's newest answer has left out.
+    pub(super) absent: u64,
+    pub(super) holder: Holder,
+    #[serde(skip)]
+    pub(super) tries: u32,
+    /// The earliest time of the next try.
+    #[serde(skip)]
+    pub(super) due: Option<Instant>,
+}
+
+/// The place of the blocks that the node lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Holder {
+    Unknown,
+    /// Another node was seen to have them. Only a declaration ends that.
+    Other,
+    /// The cluster goes on without them.
+    None,
+}
+
+/// The blocks that the node's heights count, and that it may not have.
+#[derive(Debug, Clone, Copy, Default)]
+pub(in super::super) struct Shortfall {
+    /// Those that it lacks, and that another node had.
+    pub(in super::super) lacking: u64,
+    /// The first vault that lacks any.
+    pub(in super::super) vault: Option<Vault>,
+    /// Those that a declaration of this survivor may give up: all that it lacks, and the unread suspect ones.
+    pub(in super::super) at_risk: u64,
+}
+
+impl Stretch {
+    pub(super) const fn count(&self) -> u64 {
+        self.last.saturating_sub(self.first).saturating_add(1)
+    }
+
+    const fn at_risk(&self) -> u64 {
+        match (self.holder, self.absent) {
+            (Holder::None, _) => 0,
+            (Holder::Unknown | Holder::Other, 0) if self.is_suspect => self.count(),
+            (Holder::Unknown | Holder::Other, absent) => absent,
+        }
+    }
+}
+
+impl Record {
+    /// Opens the blocks that are new in `own`. Another node or lower heights mean other data.
+    pub(super) fn extend(&mut self, own: &NodeStatus) {
+        let has_fallen =
+            |(vault, was): &(Vault, u64)| own.tips.get(vault).is_some_and(|tip| tip.height < *was);
+        if self.node != own.id || self.heights.iter().any(has_fallen) {
+            *self = Self { node: own.id, ..Self::default() };
+        }
+        let entries = own.log.zip(self.log).map(|(now, was)| now.saturating_sub(was));
+        let is_suspect = entries.is_none_or(|entries| entries > ENTRIES_MAX);
+        self.open.retain(|stretch| own.tips.contains_key(&stretch.vault));
+        for (&vault, tip) in &own.tips {
+            let known = self.heights.binary_search_by_key(&vault, |(vault, _)| *vault);
+            let mut height = known.ok().and_then(|at| self.heights.get(at)).map_or(0, |it| it.1);
+            while height < tip.height {
+                let (first, last) = (height + 1, tip.height.min(height.saturating_add(AT_ONCE)));
+                let (absent, holder, tries, due) = (0, Holder::Unknown, 0, None);
+                self.open.push(Stretch {
+                    vault,
+                    first,
+                    last,
+                    is_suspect,
+                    absent,
+                    holder,
+                    tries,
+                    due,
+                });
+                height = last;
+            }
+        }
+        self.heights = own.tips.iter().map(|(vault, tip)| (*vault, tip.height)).collect();
+        self.log = own.log;
+        if own.voters().len() == 1 && own.leader == own.id {
+            self.open.retain(|stretch| stretch.absent == 0);
+        }
+    }
+
+    pub(super) fn shortfall(&self) -> Shortfall {
+        let mut gaps = self.open.iter().filter(|stretch| stretch.holder == Holder::Other);
+        Shortfall {
+            lacking: gaps.clone().map(|stretch| stretch.absent).sum(),
+            vault: gaps.next().map(|stretch| stretch.vault),
+            at_risk: self.open.iter().map(Stretch::at_risk).sum(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_world::state_file::assert_frozen;
+
+    #[test]
+    fn the_frozen_record_opens_with_its_gap_and_its_unread_blocks() {
+        let frozen = include_bytes!("../../../../tests/fixtures/state-files/ledger-blocks-v1");
+        let short = assert_frozen(&super::FILE, frozen).shortfall();
+        assert_eq!((short.lacking, short.at_risk), (40, 60));
+    }
+}
