@@ -55,7 +55,9 @@ impl Blocks {
     }
 
     async fn save(&self, data_dir: PathBuf) {
-        let record = self.record.borrow().clone();
+        let mut record = self.record.borrow().clone();
+        // These are not stored, and must not count as a change.
+        record.open.iter_mut().for_each(|stretch| (stretch.tries, stretch.due) = (0, None));
         let written = blocking::run(move || FILE.inside(&data_dir).write_if_changed(&record)).await;
         if let Ok(Err(why)) = written {
             tracing::warn!(%why, "cannot store which blocks were seen, so they may be read again");
