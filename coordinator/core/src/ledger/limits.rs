@@ -94,7 +94,7 @@ fn client_keys(charter: &Charter, proposal: &Proposal) -> Option<Vec<BudgetKey>>
         return None;
     }
     charter.budget(cluster, Limited::Class(Class::Local))?;
-    let shared = Some(CLIENT_BANS.parse().ok()?).filter(|_| !mutant::is("client-bans-are-free"));
+    let shared = (!mutant::is("client-bans-are-free")).then_some(CLIENT_BANS.parse().ok()?);
     let key = |target| BudgetKey::Target { cluster: cluster.clone(), target };
     Some(shared.into_iter().chain([target.clone()]).map(key).collect())
 }

@@ -169,7 +169,8 @@ impl Shape {
             let is_flow = matches!(style, StructureStyle::Flow);
             return Some(if is_flow { Self::Flow(bytes.start) } else { Self::Block });
         }
-        let Event::Scalar { value, style: ScalarStyle::Plain, anchor_id: 0, .. } = event else {
+        let Event::Scalar { value, style: ScalarStyle::Plain { .. }, anchor_id: 0, .. } = event
+        else {
             return None;
         };
         let is_written = text.get(bytes.clone()) == Some(&**value);
