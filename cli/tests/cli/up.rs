@@ -107,7 +107,7 @@ fn up_changes_only_what_differs_and_keeps_every_key_and_the_log() {
     trial.directory = moved;
     assert_eq!(trial.json("down")["stopped"].as_array().map(Vec::len), Some(4));
     assert_eq!(trial.json("down")["changed"], false);
-    assert_eq!(trial.run("status --timeout 1s").refused(4, "UNREACHABLE")["help"], "quorate up");
+    assert_eq!(trial.run("status --timeout 1s").refused(4, "NO_QUORUM")["help"], "quorate up");
     assert_eq!(trial.json("up")["founded"], false);
     trial.decide("hello n=7");
 
