@@ -132,6 +132,13 @@ fn a_run_that_no_host_can_execute_is_refused_before_any_command() {
     assert_ends(&hosts.propose(&["height"]), 2, &["KEY=VALUE"]);
     assert_ends(&hosts.propose(&["height=1", "--host", "n4"]), 2, &["the hosts are n1, n2, n3"]);
     assert_ends(&hosts.propose(&["height=1", "--ready", "4"]), 2, &["from 1 to the 3"]);
+
+    // The owner of n1 refuses every run.
+    let file = ".quorate/agent-n1/agent.toml";
+    hosts.write(file, &(hosts.read(file) + "\n[consent.kinds]\nrun = 'refuse'\n"));
+    hosts.quorate(&["down"]).good();
+    hosts.quorate(&["up"]).good();
+    assert_ends(&hosts.propose(&["height=1", "--host", "n1"]), 3, &["owner refuses run"]);
     assert!(hosts.ran().is_empty());
     assert!(!hosts.quorate(&["proposal", "list", "-o", "json"]).good().contains("action:"));
 }

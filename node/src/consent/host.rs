@@ -77,6 +77,16 @@ impl HostConsent {
         Some(consent)
     }
 
+    /// Returns the owner's refusal of every `run`. It comes before the check, which gets the voted values too.
+    pub(crate) fn refusal_of_run(
+        &self,
+        (charter, agent): (&Charter, &KeyName),
+        kind: Kind,
+    ) -> Option<Refusal> {
+        let consent = self.in_force(charter, agent).filter(|_| kind == Kind::Run)?;
+        consent.judge(kind, Facts { is_approved: true, is_verified: true }).err()
+    }
+
     /// Returns why `agent` must not vote for `proposal`: its host would refuse the decision.
     pub(crate) fn bars_vote(
         &self,

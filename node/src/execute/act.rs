@@ -92,6 +92,11 @@ impl Executor {
         if let Some(why) = Box::pin(self.refusal_by_condition(order)).await {
             return Err(PrepareError::Never(why));
         }
+        let consent = self.adapters.consent();
+        if let Some(why) = consent.refusal_of_run((charter, &self.name), order.action.kind) {
+            consent.note_refused(order.decision());
+            return Err(PrepareError::Never(why.to_string()));
+        }
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);

@@ -172,6 +172,10 @@ impl Measurer {
         if !self.adapters.agent().is_armed() {
             return Err(Check::new(CheckResult::Unknown, "armed", NOT_ARMED));
         }
+        let host = (charter, &self.readings.name);
+        if self.adapters.consent().refusal_of_run(host, proposal.kind).is_some() {
+            return Ok(primitive::Preflight::default());
+        }
         let line = charter.cluster(&proposal.cluster);
         let line = line.ok_or_else(|| refused("the charter has no such cluster".to_owned()))?;
         let action = Action::of(proposal);
