@@ -25,7 +25,7 @@ use super::version::Version;
 
 /// The time that the other nodes get to name their leader.
 const OTHERS: Duration = Duration::from_secs(1);
-const REPLACE: &str = "remove it, wipe it, and add it again on a copy of a sound member \
+const REPLACE: &str = "hold, remove and wipe it, and add it again on a copy of a sound member \
                        (docs/systems/inferadb-ledger.md)";
 
 #[async_trait]

@@ -19,7 +19,7 @@ use quorate_platform::blocking;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use self::record::{FILE, Holder, Record, Shortfall, Stretch};
+use self::record::{FILE, Holder, Origin, Record, Shortfall, Stretch};
 use super::cluster::NodeStatus;
 use super::version::Version;
 use super::{ASK, Ledger};
@@ -28,9 +28,9 @@ use super::{ASK, Ledger};
 const PAUSE: Duration = Duration::from_millis(100);
 /// The number of doublings, which leads to about a day.
 const DOUBLINGS_MAX: u32 = 20;
-/// The tries after which a whole answer clears the suspicion, although it may be the leader's. A node that began on a
+/// The whole answers that close a stretch of the first look, although each may be the leader's. A node that began on a
 /// copy has only other nodes' blocks up to there.
-const TRIES_ENOUGH: u32 = 10;
+const ANSWERS_ENOUGH: u32 = 10;
 /// The least time between two writes of the record.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
 
@@ -57,7 +57,9 @@ impl Blocks {
     async fn save(&self, data_dir: PathBuf) {
         let mut record = self.record.borrow().clone();
         // These are not stored, and must not count as a change.
-        record.open.iter_mut().for_each(|stretch| (stretch.tries, stretch.due) = (0, None));
+        for stretch in &mut record.open {
+            (stretch.tries, stretch.whole_answers, stretch.due) = (0, 0, None);
+        }
         let written = blocking::run(move || FILE.inside(&data_dir).write_if_changed(&record)).await;
         if let Ok(Err(why)) = written {
             tracing::warn!(%why, "cannot store which blocks were seen, so they may be read again");
@@ -122,11 +124,13 @@ impl Ledger {
         if has_own_block && absent == 0 {
             return Some(true);
         }
-        let leader = own.cluster(ASK).await.ok()?.leader_id;
+        let cluster = own.cluster(ASK).await.ok()?;
+        let (leader, members) = (cluster.leader_id, cluster.members.len());
         let is_own = has_own_block || [0, id].contains(&leader);
         if absent == 0 {
-            stretch.is_suspect &= stretch.tries < TRIES_ENOUGH;
-            return Some(is_own);
+            stretch.whole_answers += 1;
+            let may_be_copied = stretch.origin == Origin::FirstLook && stretch.absent == 0;
+            return Some(is_own || may_be_copied && stretch.whole_answers >= ANSWERS_ENOUGH);
         }
         let others = self.nodes.iter().filter(|node| node.member != self.member);
         let answers = join_all(others.map(|node| async move {
@@ -138,11 +142,15 @@ impl Ledger {
         let has_more = |answer: &(u64, usize)| answer.1 > headers.len();
         let leader_has_more = answers.iter().find(|(of, _)| *of == leader).map(has_more);
         let is_own = is_own || leader_has_more == Some(true);
-        if is_own && stretch.absent > 0 && answers.iter().any(has_more) {
-            stretch.holder = Holder::Other;
-        } else if stretch.holder == Holder::Unknown && leader_has_more == Some(false) {
-            stretch.holder = Holder::None;
-        }
+        let is_held = answers.iter().any(has_more);
+        // A silent member may be the one that has them.
+        let is_everyone = answers.len() + 1 >= members;
+        stretch.holder = match stretch.holder {
+            _ if is_held && is_own && stretch.absent > 0 => Holder::Other,
+            Holder::None if is_held => Holder::Unknown,
+            Holder::Unknown if !is_held && is_everyone && leader_has_more.is_some() => Holder::None,
+            unchanged @ (Holder::Unknown | Holder::Other | Holder::None) => unchanged,
+        };
         if is_own {
             stretch.absent = absent;
         }

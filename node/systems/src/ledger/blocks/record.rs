@@ -13,7 +13,10 @@ pub(super) const FILE: Format<Record, Forget> = Format::new(
     Header::Checked("quorate-ledger-blocks", 1..=1),
     Body::JSON,
     "the node's blocks are read again",
-);
+)
+.up_to(BYTES_MAX);
+/// Enough for the first look at 40 million blocks.
+const BYTES_MAX: u64 = 64 << 20;
 /// The blocks that one call asks for.
 const AT_ONCE: u64 = 100;
 
@@ -34,16 +37,29 @@ pub(super) struct Stretch {
     pub(super) vault: Vault,
     pub(super) first: u64,
     pub(super) last: u64,
-    /// Whether they have come so many at once that a snapshot may have brought their heights.
-    pub(super) is_suspect: bool,
+    pub(super) origin: Origin,
     /// The number of them that the node's newest answer has left out.
     pub(super) absent: u64,
     pub(super) holder: Holder,
     #[serde(skip)]
     pub(super) tries: u32,
+    #[serde(skip)]
+    pub(super) whole_answers: u32,
     /// The earliest time of the next try.
     #[serde(skip)]
     pub(super) due: Option<Instant>,
+}
+
+/// The way in which the heights of a stretch were first seen.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Origin {
+    /// They were there before the agent looked.
+    FirstLook,
+    /// They came with too few log entries for a snapshot.
+    Log,
+    /// They came with so many that a snapshot may have brought them.
+    Jump,
 }
 
 /// The place of the blocks that the node lacks.
@@ -51,7 +67,7 @@ pub(super) struct Stretch {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Holder {
     Unknown,
-    /// Another node was seen to have them. Only a declaration ends that.
+    /// Another node was seen to have them. That ends when the node becomes the only voter.
     Other,
     /// The cluster goes on without them.
     None,
@@ -64,7 +80,8 @@ pub(in super::super) struct Shortfall {
     pub(in super::super) lacking: u64,
     /// The first vault that lacks any.
     pub(in super::super) vault: Option<Vault>,
-    /// Those that a declaration of this survivor may give up: all that it lacks, and the unread suspect ones.
+    /// Those that a declaration of this survivor may give up: all that it lacks, and the unread ones that a
+    /// snapshot may have left out.
     pub(in super::super) at_risk: u64,
 }
 
@@ -73,10 +90,10 @@ impl Stretch {
         self.last.saturating_sub(self.first).saturating_add(1)
     }
 
-    const fn at_risk(&self) -> u64 {
+    fn at_risk(&self) -> u64 {
         match (self.holder, self.absent) {
             (Holder::None, _) => 0,
-            (Holder::Unknown | Holder::Other, 0) if self.is_suspect => self.count(),
+            (Holder::Unknown | Holder::Other, 0) if self.origin != Origin::Log => self.count(),
             (Holder::Unknown | Holder::Other, absent) => absent,
         }
     }
@@ -91,23 +108,32 @@ impl Record {
             *self = Self { node: own.id, ..Self::default() };
         }
         let entries = own.log.zip(self.log).map(|(now, was)| now.saturating_sub(was));
-        let is_suspect = entries.is_none_or(|entries| entries > ENTRIES_MAX);
+        let origin = match entries {
+            None => Origin::FirstLook,
+            Some(..=ENTRIES_MAX) => Origin::Log,
+            Some(_) => Origin::Jump,
+        };
+        // The log is read before the heights, so the last look may have had a snapshot's heights already.
+        if origin == Origin::Jump {
+            let recent = self.open.iter_mut().filter(|stretch| stretch.origin == Origin::Log);
+            recent.for_each(|stretch| stretch.origin = origin);
+        }
         self.open.retain(|stretch| own.tips.contains_key(&stretch.vault));
         for (&vault, tip) in &own.tips {
             let known = self.heights.binary_search_by_key(&vault, |(vault, _)| *vault);
             let mut height = known.ok().and_then(|at| self.heights.get(at)).map_or(0, |it| it.1);
             while height < tip.height {
                 let (first, last) = (height + 1, tip.height.min(height.saturating_add(AT_ONCE)));
-                let (absent, holder, tries, due) = (0, Holder::Unknown, 0, None);
                 self.open.push(Stretch {
                     vault,
                     first,
                     last,
-                    is_suspect,
-                    absent,
-                    holder,
-                    tries,
-                    due,
+                    origin,
+                    absent: 0,
+                    holder: Holder::Unknown,
+                    tries: 0,
+                    whole_answers: 0,
+                    due: None,
                 });
                 height = last;
             }
