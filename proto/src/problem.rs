@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::error_code::{ErrorCode, Retry};
 use crate::exit_code::ExitCode;
-use crate::pb::v1::{Assessment, Refusal};
+use crate::pb::v1::Refusal;
 use crate::wkt::Timestamp;
 
 /// The domain of Quorate's `google.rpc.ErrorInfo`.
@@ -32,7 +32,6 @@ pub struct Problem {
     message: String,
     metadata: BTreeMap<String, String>,
     retry_after: Option<Duration>,
-    assessment: Option<Box<Assessment>>,
 }
 
 impl Problem {
@@ -44,7 +43,6 @@ impl Problem {
             message: bounded(message.into()),
             metadata: BTreeMap::new(),
             retry_after: None,
-            assessment: None,
         }
     }
 
@@ -99,13 +97,6 @@ impl Problem {
         self.fact(COORDINATOR)?.parse().ok()
     }
 
-    /// Attaches the result of `validate_only`.
-    #[must_use]
-    pub fn assessment(mut self, assessment: Assessment) -> Self {
-        self.assessment = Some(Box::new(assessment));
-        self
-    }
-
     /// Returns the code.
     #[must_use]
     pub const fn code(&self) -> ErrorCode {
@@ -147,12 +138,6 @@ impl Problem {
     #[must_use]
     pub fn allowed_at(&self) -> Option<Timestamp> {
         self.fact(NEXT_ALLOWED)?.parse().ok()
-    }
-
-    /// Returns the result of `validate_only`.
-    #[must_use]
-    pub fn assessed(&self) -> Option<&Assessment> {
-        self.assessment.as_deref()
     }
 
     /// Returns the exit code of the command line.

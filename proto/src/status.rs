@@ -9,14 +9,9 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
 use crate::error_code::{ErrorCode, Retry};
-use crate::pb::v1::Assessment;
 use crate::problem::{DOMAIN, Problem};
 
-const ASSESSMENT_URL: &str = "type.googleapis.com/quorate.v1.Assessment";
 const ERROR_INFO_URL: &str = "type.googleapis.com/google.rpc.ErrorInfo";
-
-/// The largest assessment sent with an error, since the header block is bounded.
-const ASSESSMENT_BYTES_MAX: usize = 2_048;
 
 /// The maximum total size of metadata. Keys that do not fit are omitted, last first.
 const FACTS_BYTES_MAX: usize = 4_096;
@@ -59,12 +54,7 @@ impl From<Problem> for Status {
             domain: DOMAIN.to_owned(),
             metadata: bounded_facts(&problem),
         };
-        let assessment = problem.assessed().map(Message::encode_to_vec);
-        // One beyond the limit does not travel.
-        let assessment = assessment.filter(|value| value.len() <= ASSESSMENT_BYTES_MAX);
-        let info = std::iter::once((ERROR_INFO_URL, info.encode_to_vec()));
-        let ours = info.chain(assessment.map(|value| (ASSESSMENT_URL, value)));
-        with_ours(Self::with_error_details(code, &*message, details), ours)
+        with_info(Self::with_error_details(code, &*message, details), &info)
     }
 }
 
@@ -106,13 +96,13 @@ fn add_violation(details: &mut ErrorDetails, problem: &Problem) {
     }
 }
 
-/// Appends the details that this module encodes itself.
-fn with_ours(status: Status, ours: impl Iterator<Item = (&'static str, Vec<u8>)>) -> Status {
+/// Appends the one detail that this module encodes itself.
+fn with_info(status: Status, info: &ErrorInfo) -> Status {
     let Ok(mut rich) = tonic_types::Status::decode(status.details()) else {
         return status;
     };
-    let any = |(url, value): (&str, _)| prost_types::Any { type_url: url.to_owned(), value };
-    rich.details.extend(ours.map(any));
+    let type_url = ERROR_INFO_URL.to_owned();
+    rich.details.push(prost_types::Any { type_url, value: info.encode_to_vec() });
     Status::with_details_and_metadata(
         status.code(),
         status.message(),
@@ -135,15 +125,6 @@ impl Problem {
         if let Some(delay) = details.retry_info().and_then(|retry| retry.retry_delay) {
             problem = problem.retry_after(delay);
         }
-        match assessment_of(status) {
-            Some(assessment) => Some(problem.assessment(assessment)),
-            None => Some(problem),
-        }
+        Some(problem)
     }
-}
-
-fn assessment_of(status: &Status) -> Option<Assessment> {
-    let rich = tonic_types::Status::decode(status.details()).ok()?;
-    let any = rich.details.iter().find(|any| any.type_url == ASSESSMENT_URL)?;
-    Assessment::decode(any.value.as_slice()).ok()
 }

@@ -145,7 +145,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "proto/client/src",
-        "error authorities config directory filter period query verifier proposal decision client",
+        "error action authorities config directory filter period query verifier proposal decision client",
     ),
     (
         "tests/src",

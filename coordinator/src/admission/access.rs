@@ -147,6 +147,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Notifications/ListDrafts", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Notifications/ListNotifications", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Notifications/TestSink", Admits::Roles(OPERATORS), Lane::Questions),
+    ("/quorate.v1.Proposals/BuildProposal", Admits::Roles(PROPOSERS), Lane::Questions),
     ("/quorate.v1.Proposals/GetProposal", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Proposals/ListProposals", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Proposals/OpenProposal", Admits::Roles(PROPOSERS), Lane::Texts),

@@ -269,9 +269,9 @@ fn answers() -> Section {
             "it is listed with leaf index 0, an override without its signers",
         ),
         row(
-            "ended decisions whose later changes a watch reports",
+            "ended decisions whose later `detail` and `cause` a watch reports",
             grpc::FOLLOWED_MAX,
-            "`decision show` has the acknowledgement of older ones",
+            "older ones are sent again only when a leaf changes them",
         ),
     ];
     Section { title: "Answers", rows }

@@ -300,7 +300,7 @@ fn acknowledged(text: &str) -> Option<(String, u64)> {
 }
 
 /// Returns the earlier decision that a leaf reports on, voids, continues or abandons.
-fn about(kind: LeafKind, text: &str) -> Option<(String, u64)> {
+pub(crate) fn about(kind: LeafKind, text: &str) -> Option<(String, u64)> {
     let header = text.split("\n\n").next()?;
     let number = match kind {
         LeafKind::Outcome => field(header, "number")?,

@@ -21,6 +21,8 @@ enum Placement {
     One { except: Option<MemberId> },
     /// Every agent but that member's, each on its own member.
     Each { except: Option<MemberId> },
+    /// Every agent, running or not.
+    All,
     /// The kind has no default for this target.
     Unknown,
 }
@@ -38,6 +40,7 @@ impl Placement {
             (Executors::Survivor, _) if param("survivor").is_some() => {
                 Self::Beside(Vec::from_iter(param("survivor").and_then(|it| it.parse().ok())))
             }
+            (Executors::All, _) => Self::All,
             (Executors::AllOthers, except) => Self::Each { except },
             (Executors::OneOther, except) => Self::One { except },
             (Executors::OwnOrOther | Executors::OwnOrAny, Some(member)) => {
@@ -84,6 +87,7 @@ pub fn default_executors<R: Ord>(
         }
         Placement::One { except } => one(except),
         Placement::Each { except } => running(except).collect(),
+        Placement::All => charter.agents(cluster).collect(),
         Placement::Unknown => return None,
     };
     Some(chosen.iter().map(|line| line.key.name().clone()).collect())
@@ -101,6 +105,7 @@ pub fn can_perform(charter: &Charter, proposal: &Proposal) -> bool {
         Placement::PreferBeside(_)
         | Placement::One { .. }
         | Placement::Each { .. }
+        | Placement::All
         | Placement::Unknown => true,
     }
 }

@@ -43,6 +43,7 @@ pub mod checkpoint;
 pub mod closing;
 pub mod cosignature;
 pub mod declaration;
+pub mod draft;
 pub mod drill;
 mod encoding;
 pub mod evidence;

@@ -68,6 +68,8 @@ pub(crate) enum Executors {
     OneOther,
     /// All other agents, each on its own member.
     AllOthers,
+    /// All agents, running or not, so that none is left out unless somebody says so.
+    All,
 }
 
 /// The effect of a kind on its target's membership.
@@ -205,7 +207,7 @@ kinds! {
     ActivateRegion = 32,   "activate-region",    Irreversible, Operators, Any,    Own,        Promote, No,                  None;
     PromoteReplay = 33,    "promote-replay",     Irreversible, Operators, Any,    Own,        Replace, No,                  None;
     Abandon = 34,          "abandon",            Abandon,      Operators, Any,    Own,        Nothing, No,                  None;
-    Run = 35,              "run",                Cluster,      Operators, Any,    Own,        Nothing, No,                  None;
+    Run = 35,              "run",                Cluster,      Operators, Any,    All,        Nothing, No,                  None;
 }
 
 impl Kind {

@@ -117,19 +117,9 @@ impl Run {
         for line in lines(TURN) {
             turns.insert(number(line.value.as_str())?, extra(line));
         }
-        let mut parts: BTreeMap<&str, BTreeMap<usize, String>> = BTreeMap::new();
-        for line in lines(VALUE) {
-            let label = line.value.as_str();
-            let (key, part) = label.split_once('.').unwrap_or((label, "1"));
-            parts.entry(key).or_default().insert(number(part)?, extra(line));
-        }
-        let decode = |(key, parts): (&str, BTreeMap<usize, String>)| {
-            let escaped: String = parts.into_values().collect();
-            (key.to_owned(), percent_decode_str(&escaped).decode_utf8_lossy().into_owned())
-        };
         let run = Self {
             name: name.to_owned(),
-            values: parts.into_iter().map(decode).collect(),
+            values: values_of(params),
             ready: number(lines(READY).next().map_or("", |line| line.value.as_str()))?,
             turns: turns.into_values().collect(),
             ends_halt: lines(END_HALT).next().is_some(),
@@ -152,24 +142,13 @@ impl Run {
         if !is_name(&self.name) {
             return Err(RunInvalid::Name);
         }
-        if self.values.len() > VALUES_MAX {
-            return Err(RunInvalid::TooManyValues);
-        }
         let order = if self.turns.is_empty() { "together" } else { "in-turn" };
         let mut lines = vec![format!("{READY} {}", self.ready), format!("{ORDER} {order}")];
         let turns = self.turns.iter().zip(1_usize..);
         lines.extend(turns.map(|(host, turn)| format!("{TURN} {turn} {host}")));
         lines.extend(self.ends_halt.then(|| format!("{END_HALT} yes")));
-        for (name, value) in &self.values {
-            if key(name)? != *name {
-                return Err(RunInvalid::Key);
-            }
-            if value.len() > VALUE_BYTES_MAX || value.contains('\0') {
-                return Err(RunInvalid::Value { key: name.clone() });
-            }
-            lines.extend(value_lines(name, value));
-        }
-        lines.iter().map(|line| line.parse().map_err(|_| RunInvalid::Params)).collect()
+        let terms = lines.iter().map(|line| line.parse().map_err(|_| RunInvalid::Params));
+        terms.chain(value_params(&self.values)?.into_iter().map(Ok)).collect()
     }
 
     /// Checks the number of ready hosts and the turns against the hosts that are named.
@@ -210,6 +189,52 @@ impl Run {
         lines.extend(self.ends_halt.then(|| ("halt", "ends on each host that acts".to_owned())));
         lines
     }
+}
+
+/// Returns the parameters that a text of `kind` must state, as a request without them means them: for
+/// a run, that all its `hosts` must be ready and act together.
+pub(crate) fn default_params(kind: Kind, hosts: usize) -> impl Iterator<Item = Param> {
+    let lines =
+        (kind == Kind::Run).then(|| [format!("{READY} {hosts}"), format!("{ORDER} together")]);
+    lines.into_iter().flatten().filter_map(|line| line.parse().ok())
+}
+
+/// Checks named texts, and writes them as `value` parameters.
+pub fn value_params(values: &BTreeMap<String, String>) -> Result<Vec<Param>, RunInvalid> {
+    if values.len() > VALUES_MAX {
+        return Err(RunInvalid::TooManyValues);
+    }
+    let mut lines = Vec::new();
+    for (name, value) in values {
+        if key(name)? != *name {
+            return Err(RunInvalid::Key);
+        }
+        if value.len() > VALUE_BYTES_MAX || value.contains('\0') {
+            return Err(RunInvalid::Value { key: name.clone() });
+        }
+        lines.extend(value_lines(name, value));
+    }
+    lines.iter().map(|line| line.parse().map_err(|_| RunInvalid::Params)).collect()
+}
+
+/// Reads the named texts in the `value` parameters. [`Run::read`] also checks their spelling.
+pub fn values_of(params: &[Param]) -> BTreeMap<String, String> {
+    let mut parts: BTreeMap<&str, BTreeMap<usize, &str>> = BTreeMap::new();
+    for line in params.iter().filter(|param| param.key.as_str() == VALUE) {
+        let label = line.value.as_str();
+        let (key, part) = label.split_once('.').unwrap_or((label, "1"));
+        if let Ok(part) = part.parse() {
+            parts
+                .entry(key)
+                .or_default()
+                .insert(part, line.extra.as_ref().map_or("", Word::as_str));
+        }
+    }
+    let decode = |(key, parts): (&str, BTreeMap<usize, &str>)| {
+        let escaped: String = parts.into_values().collect();
+        (key.to_owned(), percent_decode_str(&escaped).decode_utf8_lossy().into_owned())
+    };
+    parts.into_iter().map(decode).collect()
 }
 
 /// Writes `value KEY TEXT`, and `value KEY.2 TEXT` and so on for the rest of a long value.

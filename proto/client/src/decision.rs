@@ -1,10 +1,12 @@
 //! Decisions, and the watch of them.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use quorate_attest::run::values_of;
 use quorate_proto::pb::v1::watch_decisions_response::Event;
-use quorate_proto::pb::v1::{self as pb, DecisionState};
+use quorate_proto::pb::v1::{self as pb, DecisionState, Param};
 
 use crate::error::Error;
 use crate::query::system_time;
@@ -24,6 +26,12 @@ pub struct Decision {
     pub kind: String,
     /// The target.
     pub target: String,
+    /// The parameters, as they are signed.
+    pub params: Vec<Param>,
+    /// The named texts among the parameters, such as the values of a run.
+    pub values: BTreeMap<String, String>,
+    /// The reason that the proposal states.
+    pub reason: String,
     /// The state. A decision has no certificate while it is [`DecisionState::Decided`].
     pub state: DecisionState,
     /// The log time at which it was decided.
@@ -43,6 +51,9 @@ impl Decision {
             proposal_id: shown.proposal_id,
             kind: shown.kind,
             target: shown.target,
+            params: shown.params,
+            values: shown.values,
+            reason: shown.reason,
         }
     }
 
@@ -55,6 +66,9 @@ impl Decision {
             && self.cluster == statement.cluster.as_str()
             && self.kind == statement.kind.as_str()
             && self.target == statement.target.as_str()
+            && self.params == Vec::from_iter(statement.param.iter().map(Param::from))
+            && self.values == values_of(&statement.param)
+            && self.reason == statement.reason.to_text()
     }
 }
 
@@ -74,7 +88,8 @@ impl fmt::Debug for DecisionWatch {
 
 impl DecisionWatch {
     /// Returns each decision in the order of the log, and again whenever it changes. After a lost
-    /// connection it resumes at another coordinator, and misses no decision. It is cancel-safe.
+    /// connection it resumes at another coordinator and misses nothing, but may repeat a decision. It
+    /// is cancel-safe.
     ///
     /// # Errors
     /// No coordinator answered in time, or one refused. The watch stays usable.
@@ -86,8 +101,8 @@ impl DecisionWatch {
         }
     }
 
-    /// Returns the index from which a new watch reports the decisions that this one has not. That
-    /// watch does not report changes of earlier decisions, so finish with those before you save it.
+    /// Returns the index from which a new watch reports all that this one has not: later decisions, and
+    /// the changes of earlier ones.
     pub const fn next_index(&self) -> u64 {
         self.watch.position().from_index
     }

@@ -1,6 +1,7 @@
 //! Filters of proposals and decisions, and the detection of mistakes in them.
 //!
-//! A coordinator answers a mistyped filter with an empty list, so the check is made here.
+//! A coordinator refuses an unknown kind or cluster. This check also knows targets, and suggests a
+//! correction.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! A client for programs that vote on Quorate's proposals or rely on its decisions.
+//! A client for programs that make or vote on Quorate's proposals, or rely on its decisions.
 //!
 //! A [`Client`] opens the folder that `quorate join accept` writes. It finds the leading
 //! coordinator, retries its calls, and resumes its watches at another coordinator after a failure.
@@ -33,6 +33,7 @@
 //!
 //! The types of signed statements come from the crate `quorate-attest`.
 
+mod action;
 #[doc(hidden)]
 pub mod authorities;
 mod client;
@@ -51,8 +52,9 @@ pub mod query;
 pub mod verifier;
 
 pub use quorate_attest::vote::VoteChoice as Verdict;
-pub use quorate_proto::pb::v1::{DecisionState, ProposalState};
+pub use quorate_proto::pb::v1::{DecisionState, Param, ProposalState};
 
+pub use self::action::Action;
 pub use self::client::{Client, Options};
 pub use self::decision::{Decision, DecisionWatch};
 pub use self::error::{Error, ErrorKind};

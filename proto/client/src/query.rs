@@ -71,7 +71,10 @@ pub async fn leaves(
         let mut request = pb::ListLeavesRequest { from_index, ..request.clone() };
         loop {
             request.page_size = page_size(limit.saturating_sub(found.leaves.len()));
-            let page = client.list_leaves(request.clone()).await?;
+            let page = match client.list_leaves(request.clone()).await {
+                Err(why) if is_mistyped(&why) => return Ok(found),
+                page => page?,
+            };
             let is_past = page.leaves.last().is_some_and(|leaf| leaf.index >= range.end);
             found.leaves.extend(page.leaves.into_iter().filter(|leaf| leaf.index < range.end));
             (found.size, found.read) = (page.size, page.read);
@@ -109,7 +112,6 @@ pub async fn decisions(
     loop {
         request.page_size = page_size(size);
         let page = match client.list_decisions(request.clone()).await {
-            // Callers check the filter of an empty list, and can name what was meant.
             Err(why) if is_mistyped(&why) => return Ok(found),
             page => page?,
         };
@@ -138,6 +140,8 @@ pub async fn decisions(
     }
 }
 
+/// Returns whether a coordinator has refused a filter. Such a list counts as empty here: callers check the
+/// filter of an empty list, and can name what was meant.
 fn is_mistyped(error: &CallError) -> bool {
     matches!(error.problem().and_then(|it| it.fact("field")), Some("kind" | "cluster"))
 }

@@ -68,6 +68,20 @@ macro_rules! writes {
     };
 }
 
+impl Client {
+    /// Has a coordinator write a proposal's text. The caller checks that text before it opens it.
+    pub async fn build_proposal(
+        &self,
+        message: pb::BuildProposalRequest,
+    ) -> Result<pb::BuildProposalResponse, CallError> {
+        let send = sender!(
+            pb::proposals_client::ProposalsClient.build_proposal(BuildProposalRequest)
+                -> BuildProposalResponse
+        );
+        self.call(Route::Leader, "", message, send).await
+    }
+}
+
 reads! {
     proposals_client::ProposalsClient.get_proposal(GetProposalRequest) -> GetProposalResponse:
         "One proposal.";

@@ -1,6 +1,5 @@
 //! Watches that resume after a failure, at another coordinator if necessary.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -19,8 +18,8 @@ use crate::pb::v1::watch_decisions_response::Event as DecisionEvent;
 use crate::pb::v1::watch_log_response::Event as LogEvent;
 use crate::pb::v1::watch_proposals_response::Event as ProposalEvent;
 use crate::pb::v1::{
-    Decision, DecisionState, ReadState, WatchDecisionsRequest, WatchDecisionsResponse,
-    WatchLogRequest, WatchLogResponse, WatchProposalsRequest, WatchProposalsResponse,
+    ReadState, WatchDecisionsRequest, WatchDecisionsResponse, WatchLogRequest, WatchLogResponse,
+    WatchProposalsRequest, WatchProposalsResponse,
 };
 
 /// The silence after which a watch leaves a coordinator. Heartbeats come every ten seconds.
@@ -31,9 +30,6 @@ const BEHIND_MAX: Duration = Duration::from_secs(5);
 
 /// A stream that stayed open for this long has worked, even without an event.
 const ESTABLISHED: Duration = Duration::from_secs(1);
-
-/// The number of decisions that a watch keeps following across a reconnection.
-const FOLLOWED_MAX: usize = 64;
 
 /// A watch request that can be started and resumed.
 pub trait Watched: Clone + Send + 'static {
@@ -53,14 +49,6 @@ pub trait Watched: Clone + Send + 'static {
     fn heartbeat(_event: &Self::Event) -> Option<&ReadState> {
         None
     }
-
-    /// Returns the decision in `event`, if it is one that the coordinator sends again as it changes.
-    fn decision(_event: &Self::Event) -> Option<&Decision> {
-        None
-    }
-
-    /// Moves the start back to the leaf `index`.
-    fn rewind(&mut self, _index: u64) {}
 }
 
 impl Watched for WatchLogRequest {
@@ -107,15 +95,6 @@ impl Watched for WatchDecisionsRequest {
         let Some(DecisionEvent::Heartbeat(heartbeat)) = &event.event else { return None };
         heartbeat.read.as_ref()
     }
-
-    fn decision(event: &WatchDecisionsResponse) -> Option<&Decision> {
-        let Some(DecisionEvent::Decision(decision)) = &event.event else { return None };
-        Some(decision)
-    }
-
-    fn rewind(&mut self, index: u64) {
-        self.from_index = self.from_index.min(index);
-    }
 }
 
 impl Watched for WatchProposalsRequest {
@@ -146,8 +125,6 @@ pub struct Watch<W: Watched> {
     request: W,
     at: usize,
     stream: Option<Streaming<W::Event>>,
-    /// The newest decisions as they were last delivered, by leaf index.
-    delivered: BTreeMap<u64, Decision>,
 }
 
 /// Leaves and certified heads; gapless and in order over reconnections.
@@ -165,7 +142,7 @@ impl Client {
     pub fn watch<W: Watched>(&self, request: W) -> Watch<W> {
         // A stale source is fine: heads are signed, and all coordinators reach the same leaves.
         let at = self.first(Route::Any).unwrap_or(0);
-        Watch { client: self.clone(), request, at, stream: None, delivered: BTreeMap::new() }
+        Watch { client: self.clone(), request, at, stream: None }
     }
 }
 
@@ -191,8 +168,10 @@ impl<W: Watched> Watch<W> {
         loop {
             let (begun, was_open) = (Instant::now(), self.stream.is_some());
             let status = match self.step().await {
-                Ok(event) if self.accept(&event) => return Ok(event),
-                Ok(_) => continue,
+                Ok(event) => {
+                    self.note(&event);
+                    return Ok(event);
+                }
                 Err(status) => status,
             };
             if self.stream.take().is_some() && (was_open || begun.elapsed() >= ESTABLISHED) {
@@ -236,8 +215,8 @@ impl<W: Watched> Watch<W> {
         }
     }
 
-    /// Notes an event, and returns whether it is new to the caller.
-    fn accept(&mut self, event: &W::Event) -> bool {
+    /// Moves past an event, and leaves a coordinator that is behind.
+    fn note(&mut self, event: &W::Event) {
         self.request.advance(event);
         let age = W::heartbeat(event).and_then(|read| read.age);
         let is_behind =
@@ -247,12 +226,6 @@ impl<W: Watched> Watch<W> {
             self.client.leave(self.at, Route::Any);
             self.at = self.client.after(self.at, Route::Any);
         }
-        let Some(decision) = W::decision(event) else { return true };
-        let before = self.delivered.insert(decision.leaf_index, decision.clone());
-        if self.delivered.len() > FOLLOWED_MAX {
-            self.delivered.pop_first();
-        }
-        before.as_ref() != Some(decision)
     }
 
     /// One event from the present stream, which is opened first if there is none.
@@ -260,11 +233,7 @@ impl<W: Watched> Watch<W> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             none => {
-                // A coordinator reports changes only of decisions that it sent on this stream.
-                let mut request = self.request.clone();
-                if let Some(oldest) = self.delivered.values().find(|one| is_under_way(one)) {
-                    request.rewind(oldest.leaf_index);
-                }
+                let request = self.request.clone();
                 let channel = self.client.nodes[self.at].channel.clone();
                 let limit = quorate_platform::pace::extend(self.client.options.attempt_timeout);
                 let opened = tokio::time::timeout(limit, W::open(channel, Request::new(request)))
@@ -284,9 +253,4 @@ impl<W: Watched> Watch<W> {
 
 fn is_beyond_the_end(error: &CallError) -> bool {
     error.problem().is_some_and(|problem| problem.code() == ErrorCode::IndexOutOfRange)
-}
-
-fn is_under_way(decision: &Decision) -> bool {
-    use DecisionState::{Certified, Decided, Executing, Inconclusive};
-    matches!(decision.state(), Decided | Certified | Executing | Inconclusive)
 }

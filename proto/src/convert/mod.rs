@@ -5,6 +5,7 @@
 
 mod charter;
 mod preflight;
+mod proposal;
 mod reading;
 mod time;
 

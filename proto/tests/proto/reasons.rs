@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::exit_code::ExitCode;
-use quorate_proto::pb::v1::{Assessment, Refusal, Tally, TallyState, Voter};
+use quorate_proto::pb::v1::Refusal;
 use quorate_proto::problem::{DOMAIN, Problem, TEXT_BYTES_MAX};
 use quorate_proto::wkt::Timestamp;
 use tonic::{Code, Status};
@@ -185,24 +185,9 @@ fn an_error_document_has_the_documented_members() {
 }
 
 #[test]
-fn an_assessment_travels_with_the_refusal_of_a_dry_run() {
-    let tally = Tally { state: TallyState::Pending.into(), need: 3, ..Tally::default() };
-    let assessment = Assessment { tally: Some(tally), members: 5, ..Assessment::default() };
-    let problem = Problem::new(ErrorCode::RuleRefused, "below quorum")
-        .with("rule", "quorum-floor")
-        .assessment(assessment.clone());
-    let read = Problem::from_status(&Status::from(problem)).unwrap();
-    assert_eq!(read.assessed(), Some(&assessment));
-}
-
-#[test]
 fn no_refusal_outgrows_the_header_block() {
     let long = "é".repeat(100_000);
-    let voter = Voter { name: long.clone(), ..Voter::default() };
-    let tally = Tally { missing: vec![voter; 64], ..Tally::default() };
-    let mut problem = Problem::new(ErrorCode::RuleRefused, long.clone())
-        .command(&long)
-        .assessment(Assessment { tally: Some(tally), ..Assessment::default() });
+    let mut problem = Problem::new(ErrorCode::RuleRefused, long.clone()).command(&long);
     for at in 0..200 {
         problem = problem.with(&format!("key_{at}"), &long);
     }

@@ -1,61 +1,22 @@
 //! Builds a proposal's text locally, from the current charter.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
-use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, Sentence, Word};
-use quorate_attest::proposal::{Param, Proposal, TTL_PARAM};
+pub use quorate_attest::draft::Draft;
+use quorate_attest::draft::DraftError;
+use quorate_attest::id::KeyName;
+use quorate_attest::proposal::{Proposal, TTL_PARAM};
 use quorate_attest::remediation::Kind;
-use quorate_attest::text::Statement;
 use quorate_attest::watch::{attestation, kept_out};
 use quorate_member::probe::detect::Agreement;
-use quorate_node::action::plan::plan;
 use quorate_node::voter::executors::Roster;
 use quorate_proto::error_code::ErrorCode;
 
-use crate::clock::{self, now_ms};
+use crate::clock;
 use crate::failure::Failure;
 use crate::signing::nonce;
-
-/// The action that an operator requests.
-#[derive(Debug, Clone)]
-#[allow(missing_docs, reason = "the names describe the fields")]
-pub struct Draft {
-    pub kind: Kind,
-    pub target: Word,
-    pub cluster: ClusterId,
-    pub reason: Sentence,
-    pub incident: Option<IncidentId>,
-    pub params: Vec<Param>,
-    /// Agents by key name or id; empty for the default executors.
-    pub executors: Vec<String>,
-    /// Digests of the supporting evidence.
-    pub evidence: Vec<Digest>,
-    /// The voting period, or `None` for ten minutes.
-    pub expires: Option<Duration>,
-}
-
-impl Draft {
-    /// Creates a draft with a new incident, no parameters, and the default executors and period.
-    pub fn new(kind: Kind, target: Word, cluster: ClusterId, reason: Sentence) -> Self {
-        let (params, executors, evidence) = Default::default();
-        Self {
-            kind,
-            target,
-            cluster,
-            reason,
-            incident: None,
-            params,
-            executors,
-            evidence,
-            expires: None,
-        }
-    }
-}
-
-const EXPIRES: Duration = Duration::from_secs(600);
 
 /// Completes a draft with the origin, epoch, charter, executors and plan. Every agent computes the
 /// same plan. In a watched cluster, the proposal also attests the hosts that no gate may keep out.
@@ -64,8 +25,6 @@ pub fn open_draft(
     charter: &Charter,
     proposer: KeyName,
 ) -> Result<Proposal, Failure> {
-    let cluster =
-        charter.cluster(&draft.cluster).ok_or_else(|| unknown(charter, &draft.cluster))?;
     if charter.is_watched(&draft.cluster) {
         for member in kept_out(draft.kind, &draft.target, &draft.params) {
             let param = attestation(&member);
@@ -74,46 +33,25 @@ pub fn open_draft(
             }
         }
     }
-    let plan = plan(&cluster.adapter, draft.kind, &draft.target, &draft.params);
-    let mut params = draft.params.clone();
-    params.extend(plan.rollback_param());
-    let executor = executors(&draft, charter)?;
-    let incident = match draft.incident {
-        Some(incident) => incident,
-        None => format!("{}-{}", draft.kind, now_ms() / 1_000)
-            .parse()
-            .map_err(|error| Failure::usage(format!("--incident: {error}")))?,
-    };
-    let mut proposal = Proposal {
-        origin: charter.origin.clone(),
-        epoch: charter.epoch,
-        charter: charter.id(),
-        cluster: draft.cluster,
-        incident,
-        kind: draft.kind,
-        target: draft.target,
-        proposer,
-        executor,
-        param: params,
-        plan: plan.digest,
-        reason: draft.reason,
-        evidence: draft.evidence,
-        expires: clock::in_span(draft.expires.unwrap_or(EXPIRES))?,
-        nonce: nonce()?,
-    };
+    // Without facts every agent counts as running.
+    let (tombstoned, facts, now) = (&BTreeSet::new(), &Agreement::default(), clock::now()?);
+    let roster = Roster { charter, cluster: &draft.cluster, tombstoned, facts, now };
+    let usual = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
+    let proposal = draft.complete(charter, proposer, usual, now, nonce()?).map_err(explain)?;
     check_time_to_live(&proposal)?;
-    if !charter.keeps_start_window(&proposal) {
-        // A declaration's wait before its start is added to the voting time.
-        proposal.expires = charter.earliest_start(&proposal, proposal.expires);
-    } else if draft.expires.is_none() {
-        // The default leaves the whole voting time, however long the grace and the veto window are.
-        proposal.expires =
-            proposal.expires.saturating_add(charter.decision_wait(&proposal.cluster));
-    }
     check_declaration(&proposal, charter)?;
-    // The canonical text sorts repeated lines; what is returned is exactly what will be signed.
-    Proposal::parse(&proposal.text())
-        .map_err(|error| Failure::usage(format!("invalid proposal: {error}")))
+    Ok(proposal)
+}
+
+fn explain(error: DraftError) -> Failure {
+    let message = error.to_string();
+    if let DraftError::UnknownCluster { cluster, .. } = error {
+        Failure::usage(message).known_as(ErrorCode::UnknownTarget).with("name", cluster)
+    } else if matches!(error, DraftError::NoExecutor { .. }) {
+        Failure::usage(format!("{message}; name the agents with --executor"))
+    } else {
+        Failure::usage(message)
+    }
 }
 
 /// Refuses a ban without a time to live, an unreadable one, or one on a kind that does not expire.
@@ -142,49 +80,10 @@ fn check_declaration(proposal: &Proposal, charter: &Charter) -> Result<(), Failu
         .map_err(|refused| Failure::usage(format!("invalid declaration: {refused}")))
 }
 
-fn unknown(charter: &Charter, cluster: &ClusterId) -> Failure {
-    let known: Vec<&str> = charter.cluster.iter().map(|line| line.name.as_str()).collect();
-    Failure::usage(format!("the charter has no cluster {cluster}; it has {}", known.join(", ")))
-        .known_as(ErrorCode::UnknownTarget)
-        .with("name", cluster)
-}
-
-/// Returns the named agents, or the default executors for the kind.
-fn executors(draft: &Draft, charter: &Charter) -> Result<Vec<KeyName>, Failure> {
-    let agents: Vec<_> = charter.agents(&draft.cluster).collect();
-    if !draft.executors.is_empty() {
-        return draft
-            .executors
-            .iter()
-            .map(|typed| {
-                let ending = format!("/agent/{typed}");
-                agents
-                    .iter()
-                    .map(|line| line.key.name())
-                    .find(|name| name.as_str() == typed || name.as_str().ends_with(&ending))
-                    .cloned()
-                    .ok_or_else(|| Failure::usage(format!("the cluster has no agent {typed}")))
-            })
-            .collect();
-    }
-    if draft.kind == Kind::Abandon {
-        return Ok(Vec::new());
-    }
-    // Without facts every agent counts as running.
-    let (tombstoned, facts) = (&BTreeSet::new(), &Agreement::default());
-    let roster = Roster { charter, cluster: &draft.cluster, tombstoned, facts, now: clock::now()? };
-    let usual = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
-    if usual.is_empty() {
-        return Err(Failure::usage(format!(
-            "{} {} has no default executor; name the agents with --executor",
-            draft.kind, draft.target
-        )));
-    }
-    Ok(usual)
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use quorate_attest::leaf::Leaf;
 
     use super::*;
@@ -266,7 +165,7 @@ mod tests {
         let own = charter.agents(&cluster).filter(|line| line.member.as_str() == members[0]);
         let own: Vec<_> = own.map(|line| line.key.name().clone()).collect();
         assert_eq!(proposal.executor, own);
-        let now = quorate_attest::log_time::LogTime::new(now_ms()).unwrap();
+        let now = clock::now().unwrap();
         assert!(charter.earliest_start(&proposal, now) < proposal.expires);
         let other = charter.agents(&cluster).find(|line| line.member.as_str() != members[0]);
         let other = other.unwrap().key.name().to_string();

@@ -57,11 +57,16 @@ pub(super) async fn run(args: &ListArgs, env: &Env) -> CommandResult {
     };
     let wanted =
         Filter::new().cluster(&request.cluster).kind(&request.kind).target(&request.target);
-    let response =
-        list(&session, request, usize::try_from(args.limit).unwrap_or(usize::MAX)).await?;
-    if response.proposals.is_empty() {
+    let response = list(&session, request, usize::try_from(args.limit).unwrap_or(usize::MAX)).await;
+    // A coordinator refuses some mistakes, but does not name what was meant.
+    let is_suspect = match &response {
+        Ok(response) => response.proposals.is_empty(),
+        Err(failure) => failure.kind == Exit::Usage,
+    };
+    if is_suspect {
         filter::check(&session, &wanted).await?;
     }
+    let response = response?;
     env.printer.print(&response)?;
     env.printer.note_more(&response.next_page_token);
     Ok(Exit::Ok)

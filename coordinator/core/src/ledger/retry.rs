@@ -85,6 +85,26 @@ impl Retries {
         .collect()
     }
 
+    /// Returns the attempts on a target and their limit: of all kinds or of the most tried one, whichever
+    /// leaves fewer.
+    pub(crate) fn attempts(
+        &self,
+        cluster: &ClusterId,
+        target: &Word,
+        cap: RetryCap,
+        now: LogTime,
+    ) -> (u64, u64) {
+        let attempts = self.on.get(&(cluster.clone(), target.clone()));
+        let attempts = attempts.filter(|attempts| !attempts.is_cleared(cap.clear, now));
+        let total = attempts.map_or(0, Attempts::total);
+        let of_kind = attempts.and_then(|it| it.by_kind.values().max().copied()).unwrap_or(0);
+        if cap.per_target.saturating_sub(total) <= cap.per_kind.saturating_sub(of_kind) {
+            (total, cap.per_target)
+        } else {
+            (of_kind, cap.per_kind)
+        }
+    }
+
     /// Checks that one more attempt is allowed.
     pub(crate) fn check(
         &self,

@@ -14,6 +14,7 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::limits::{limits, retry_cap};
 use crate::ledger::{Bars, Cooldowns, Ledger, Outage, Outages, Running, Setbacks};
+use crate::message::budget_key::BudgetKey;
 use crate::message::outcome::BudgetLeft;
 use crate::message::rejection::Rejection;
 
@@ -40,6 +41,12 @@ impl Ledger {
         let cap = retry_cap(self.history.charter(), cluster);
         let all = cap.into_iter().flat_map(|cap| self.retries.breakers(cluster, cap, now));
         all.map(|(target, is_open)| (target.to_string(), is_open)).collect()
+    }
+
+    /// Returns the attempts that the breaker of `key` counts, and their limit, if it has a breaker.
+    pub fn attempts(&self, key: &BudgetKey, now: LogTime) -> Option<(u64, u64)> {
+        let BudgetKey::Target { cluster, target } = key else { return None };
+        Some(self.retries.attempts(cluster, target, retry_cap(self.charter(), cluster)?, now))
     }
 
     /// Returns whether `proposal` starts a crashed member under a retry cap, which ends a crash loop

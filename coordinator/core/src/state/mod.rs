@@ -11,6 +11,7 @@ pub(crate) mod refusal;
 pub(crate) mod request;
 pub(crate) mod snapshot;
 pub(crate) mod start_time;
+pub(crate) mod times;
 pub(crate) mod v2;
 pub(crate) mod version;
 pub(crate) mod vetoes;

@@ -62,6 +62,7 @@ sections! {
     2 => drafts: Drafts,
     3 => recovered: crate::state::bar::Recovered,
     4 => vetoes: crate::state::vetoes::Vetoes,
+    5 => times: crate::state::times::Times,
 }
 
 #[cfg(test)]
@@ -74,6 +75,17 @@ mod tests {
         let sections: Sections = borsh::from_slice(&frozen).unwrap();
         let ids: Vec<String> = sections.recovered.iter().map(ToString::to_string).collect();
         assert_eq!(ids, [format!("sha256:{}", "07".repeat(32))]);
+        assert_eq!(borsh::to_vec(&sections).unwrap(), frozen);
+    }
+
+    #[test]
+    fn the_frozen_section_of_times_opens() {
+        let frozen = include_bytes!("../../../../tests/fixtures/times-1/section");
+        let sections: Sections = borsh::from_slice(frozen).unwrap();
+        let (cluster, agent) = ("east".parse().unwrap(), "net/agent/n1".parse().unwrap());
+        let claimed = sections.times.claims[&(cluster, "7".parse().unwrap(), agent)];
+        let paused = Vec::from_iter(sections.times.pauses.values().map(|time| time.get()));
+        assert_eq!((claimed.get(), paused), (1_790_000_000_000, vec![1_790_000_000_001]));
         assert_eq!(borsh::to_vec(&sections).unwrap(), frozen);
     }
 

@@ -61,6 +61,9 @@ impl Step<'_> {
             self.effects.push(Effect::Raise(Alarm::JournalRolledBack { agent: agent.clone() }));
         }
         let taken = taken?;
+        if taken.novelty == Novelty::New {
+            self.state.note_claim(claim);
+        }
         let token = self.ledger()?.token(claim.number);
         Ok(Outcome::Claimed {
             token,

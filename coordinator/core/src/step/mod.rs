@@ -148,6 +148,7 @@ impl<'a> Step<'a> {
                 .all_running()
                 .any(|(cluster, _)| ledger.slot(cluster).is_some_and(|slot| slot.leaf == leaf))
         });
+        self.state.forget_times();
     }
 
     /// Returns the rejection for a proposal that is not open.

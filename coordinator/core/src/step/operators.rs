@@ -149,7 +149,9 @@ impl Step<'_> {
         self.check_envelope(&signed, &envelope)?;
         self.check_lifts(&signed)?;
         let (digest, expires) = (statement.digest(), statement.expires);
-        self.record(digest, expires, Leaf::Pause(signed))
+        let outcome = self.record(digest, expires, Leaf::Pause(signed))?;
+        self.state.note_pause(digest);
+        Ok(outcome)
     }
 
     /// Rejects a resume that would lift no pause, naming the pauses' holders.

@@ -18,7 +18,7 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, own_text, parse, parse_optional, show};
+use super::{Context, caller, own_text, parse, show};
 use crate::replica::handle::{ProposeError, Submission};
 use crate::replica::{error, verify};
 
@@ -135,7 +135,7 @@ impl Agents for Context {
         request: Request<ListAgentsRequest>,
     ) -> Result<Response<ListAgentsResponse>, Status> {
         let request = request.into_inner();
-        let wanted: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
+        let wanted = self.cluster_filter(&request.cluster).await?;
         let filter = format!("agents {} {}", self.epoch(), request.cluster);
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let read = self.read(request.consistency).await?;

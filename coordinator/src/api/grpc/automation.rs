@@ -3,7 +3,7 @@
 
 use quorate_attest::shell;
 use quorate_attest::{
-    id::{ClusterId, ProposalId},
+    id::{ClusterId, Digest, ProposalId},
     leaf::{Leaf, LeafKind as Kind},
     log_time::LogTime,
     number::DecisionNumber,
@@ -11,7 +11,7 @@ use quorate_attest::{
     signed::Signed,
     text::Statement as _,
 };
-use quorate_core::{Body, Machine, Outcome};
+use quorate_core::{Body, BudgetKey, Machine, Outcome};
 use quorate_proto::{
     page::Page,
     pb::v1::{
@@ -146,8 +146,8 @@ impl Automation for Context {
         request: Request<ListBudgetsRequest>,
     ) -> Result<Response<ListBudgetsResponse>, Status> {
         let request = request.into_inner();
-        let cluster: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
         let read = self.read(request.consistency).await?;
+        let cluster = self.cluster_filter(&request.cluster).await?;
         let now = self.now();
         let budgets = self.machine(move |machine| budgets(machine, cluster.as_ref(), now))?;
         size_limit::whole(ListBudgetsResponse { budgets, read: Some(read) }, "cluster", ONE_CLUSTER)
@@ -158,8 +158,8 @@ impl Automation for Context {
         request: Request<ListActionsRequest>,
     ) -> Result<Response<ListActionsResponse>, Status> {
         let request = request.into_inner();
-        let cluster: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
         let read = self.read(request.consistency).await?;
+        let cluster = self.cluster_filter(&request.cluster).await?;
         let actions = self.actions(cluster).await?;
         size_limit::whole(ListActionsResponse { actions, read: Some(read) }, "cluster", ONE_CLUSTER)
     }
@@ -202,6 +202,7 @@ impl Automation for Context {
         let filter = format!("incidents {cluster}");
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let read = self.read(request.consistency).await?;
+        self.cluster_filter(&cluster).await?;
         let open = self.open_incidents(&cluster).await?;
         let unclosed = self.unclosed_incidents(&cluster)?;
         let view = self.view()?;
@@ -290,7 +291,7 @@ fn find_note<T>(
 fn budgets(machine: &Machine, cluster: Option<&ClusterId>, now: LogTime) -> Vec<pb::Budget> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let shown = |(left, next): (quorate_core::BudgetLeft, Option<LogTime>)| {
-        let mut budget = show::budget(&left, &[]);
+        let mut budget = show::budget(ledger, &left, &[], now);
         budget.next_allowed = next.map(Into::into);
         if let Some((until, by)) = ledger.cooldowns().last(&left.key, now) {
             budget.cooldown_until = Some(until.into());
@@ -305,7 +306,18 @@ fn budgets(machine: &Machine, cluster: Option<&ClusterId>, now: LogTime) -> Vec<
             let key = format!("{name}/target/{target}");
             match all.iter_mut().find(|budget| budget.key == key) {
                 Some(budget) => budget.breaker_open = true,
-                None => all.push(pb::Budget { key, breaker_open: true, ..pb::Budget::default() }),
+                None => {
+                    let Ok(target) = target.parse() else { continue };
+                    let of = BudgetKey::Target { cluster: name.clone(), target };
+                    let (attempts, cap) = ledger.attempts(&of, now).unwrap_or_default();
+                    all.push(pb::Budget {
+                        key,
+                        attempts: show::narrow(attempts),
+                        attempts_max: show::narrow(cap),
+                        breaker_open: true,
+                        ..pb::Budget::default()
+                    });
+                }
             }
         }
     }
@@ -321,7 +333,8 @@ impl Context {
                 // The current holders, not the leaf's signers, some of whom may have resumed since.
                 let held = |pause: &Pause| {
                     let holders = history.holders_of(pause).map(ToString::to_string);
-                    (pause.clone(), holders.collect::<Vec<_>>())
+                    let since = machine.state().paused_at(&pause.digest());
+                    (pause.digest(), show::pause(pause, since, holders.collect()))
                 };
                 Some(history.pauses(now).map(held).collect::<Vec<_>>())
             })?
@@ -331,13 +344,12 @@ impl Context {
         }
         let view = self.view()?;
         off_runtime(move || {
-            let find = |(statement, holders): (Pause, Vec<String>)| {
-                let digest = statement.digest();
+            let find = |(digest, shown): (Digest, pb::Pause)| {
                 let at = find_note(&view, Kind::Pause, |leaf| {
                     let Leaf::Pause(signed) = leaf else { return None };
                     (signed.statement.digest() == digest).then_some(())
                 });
-                show::pause(&statement, at.map_or(0, |(index, ())| index), holders)
+                pb::Pause { leaf_index: at.map_or(0, |(index, ())| index), ..shown }
             };
             in_force.into_iter().map(find).collect()
         })

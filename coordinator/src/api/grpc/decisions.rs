@@ -6,7 +6,9 @@ use quorate_attest::{
     agent_statement::{Effect, Finality, Report, Rollback},
     id::ClusterId,
     leaf::{Leaf, LeafKind as Kind},
+    log_time::LogTime,
     number::DecisionNumber,
+    run,
 };
 use quorate_core::Machine;
 use quorate_proto::pb::v1::{self as pb, ActionClass, DecisionState};
@@ -24,6 +26,7 @@ use super::{
 struct LiveDetails {
     claims: Vec<(String, u64)>,
     instances: BTreeMap<String, String>,
+    claimed_at: BTreeMap<String, LogTime>,
     reports: Vec<Report>,
     holds_slot: bool,
 }
@@ -116,12 +119,19 @@ impl Context {
     /// Combines a decision's leaves with the live state.
     pub(crate) async fn show_decision(
         &self,
-        placed: LocatedDecision,
+        mut placed: LocatedDecision,
         full: bool,
     ) -> Result<pb::Decision, Status> {
         let certified = self.signer.certified().borrow().as_ref().map_or(0, |head| head.size);
         let (cluster, number) = (placed.decision.cluster.clone(), placed.decision.number);
         let live = self.machine(move |machine| live(machine, &cluster, number))?;
+        // The slot may have been freed since the leaves were read. Some of the outcomes would then pass
+        // for all, and a failure for a success.
+        let is_outdated = placed.read_to < self.handle.leaves().size().get();
+        if is_outdated && !live.holds_slot && !placed.has_ended() {
+            let view = self.view()?;
+            placed = off_runtime(move || placed.catch_up(&view)).await?;
+        }
         let refused = self.signer.refusals();
         let refused_by = refused
             .iter()
@@ -136,7 +146,7 @@ impl Context {
 }
 
 /// Returns the leaf of decision `number`, reading on from `near`.
-fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64> {
+pub(super) fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64> {
     leaves::forwards(view, near, leaves::SCAN_MAX, |index, bytes| {
         if Kind::of_entry(bytes) != Some(Kind::Decision) {
             return None;
@@ -162,8 +172,12 @@ fn live(machine: &Machine, cluster: &ClusterId, number: DecisionNumber) -> LiveD
     let instances = claims.iter().filter_map(|(agent, _)| {
         Some((agent.to_string(), state.claims().journal(agent)?.instance.to_string()))
     });
+    let claimed_at = claims.iter().filter_map(|(agent, _)| {
+        Some((agent.to_string(), state.claimed_at(cluster, number, agent)?))
+    });
     LiveDetails {
         instances: instances.collect(),
+        claimed_at: claimed_at.collect(),
         reports: state
             .reports(cluster, number)
             .map(|taken| taken.report.statement.clone())
@@ -177,7 +191,7 @@ fn live(machine: &Machine, cluster: &ClusterId, number: DecisionNumber) -> LiveD
 }
 
 fn show(placed: &LocatedDecision, live: &LiveDetails, certified: u64, full: bool) -> pb::Decision {
-    let LocatedDecision { index, decision, bytes, history } = placed;
+    let LocatedDecision { index, decision, bytes, history, .. } = placed;
     let proposal = &decision.proposal;
     let votes = decision.votes.lines.iter().map(|line| line.name.clone());
     let (acknowledged_by, acknowledgement) = history.acknowledged.clone().unwrap_or_default();
@@ -191,6 +205,9 @@ fn show(placed: &LocatedDecision, live: &LiveDetails, certified: u64, full: bool
         kind: proposal.kind.to_string(),
         class: ActionClass::from(proposal.kind.class()).into(),
         target: proposal.target.to_string(),
+        params: proposal.param.iter().map(Into::into).collect(),
+        values: run::values_of(&proposal.param),
+        reason: proposal.reason.to_text(),
         epoch: decision.epoch.get(),
         continues: decision.continues.map_or(0, DecisionNumber::get),
         time: Some(decision.time.into()),
@@ -225,7 +242,7 @@ fn state(placed: &LocatedDecision, live: &LiveDetails, is_certified: bool) -> De
     let executors = placed.decision.proposal.executor.len();
     if !live.holds_slot && (!history.outcomes.is_empty() || executors == 0) {
         let reports = history.outcomes.iter().map(|(_, report)| report);
-        return match quorate_attest::run::Run::of(&placed.decision.proposal) {
+        return match run::Run::of(&placed.decision.proposal) {
             Some(run) if run.has_succeeded(reports.clone()) => DecisionState::Effective,
             Some(_) if !reports.clone().all(Report::is_untouched) => DecisionState::Ineffective,
             Some(_) | None => worst(reports.map(|report| report.effect)),
@@ -265,7 +282,7 @@ fn executions(placed: &LocatedDecision, live: &LiveDetails) -> Vec<pb::Execution
             claimed: claim.is_some(),
             instance: live.instances.get(&name).cloned().unwrap_or_default(),
             sequence: claim.map_or(0, |(_, sequence)| *sequence),
-            claimed_at: None,
+            claimed_at: live.claimed_at.get(&name).copied().map(Into::into),
             answer: report.map(|report| report.answer.to_string()).unwrap_or_default(),
             effect: report.map(|report| report.effect.to_string()).unwrap_or_default(),
             terminal: report.is_some_and(|report| {

@@ -7,27 +7,23 @@ use std::time::Duration;
 
 use quorate_attest::{
     charter::Charter,
-    executors::default_executors,
-    id::{ClusterId, Digest, KeyName, Nonce, Sentence, Word},
-    log_time::{LogTime, Span},
-    plan::plan,
-    proposal::{Param, Proposal, TTL_PARAM},
+    draft::{Draft, VOTING_TIME},
+    id::{ClusterId, Digest, KeyName, Sentence, Word},
+    log_time::Span,
+    proposal::{Proposal, TTL_PARAM},
     remediation::Kind,
     text::Statement as _,
 };
 use quorate_core::{Body, Outcome};
-use quorate_platform::pace;
 use quorate_proto::{
     error_code::ErrorCode,
     evidence::DEFAULT_BAN_TTL,
     pb::v1::{
-        AgentState, GetEvidenceRequest, GetEvidenceResponse, OpenProposalRequest,
-        SubmitEvidenceRequest, SubmitEvidenceResponse, evidence_server::Evidence,
-        proposals_server::Proposals as _,
+        GetEvidenceRequest, GetEvidenceResponse, OpenProposalRequest, SubmitEvidenceRequest,
+        SubmitEvidenceResponse, evidence_server::Evidence, proposals_server::Proposals as _,
     },
     problem::Problem,
 };
-use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, evidence_copies::check_size, parse};
@@ -37,12 +33,6 @@ use crate::replica::{
     verify,
 };
 
-/// How long the proposal collects votes.
-const OPEN_FOR: Span = Span::from_secs(600);
-/// How long to wait for the agents' next check-in. Once roused, they check in every second.
-const CHECK_IN_WITHIN: Duration = Duration::from_millis(2_500);
-/// The interval between two looks at the check-ins.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// The reason of a proposal whose submitter gives none.
 const DEFAULT_REASON: &str = "evidence of misbehaviour was submitted";
 
@@ -68,8 +58,8 @@ impl Evidence for Context {
         authority::check_caller(&self.handle, &proposer, Some(&ban.cluster)).map_err(|no| *no)?;
         self.handle.current().await.map_err(|error| read_status(&error))?;
         let in_force = verify::in_force(&self.handle)?;
-        let executors = self.ban_executors(&in_force.charter, &ban).await?;
-        let proposal = ban.proposal(&in_force.charter, proposer, executors, self.now())?;
+        let draft = ban.draft(&in_force.charter)?;
+        let proposal = self.build(draft, &in_force.charter, proposer).await?;
         let open = self.open_ban(&ban, &proposal.proposer)?;
         // Only evidence that a proposal names is stored.
         let is_named = open.is_some()
@@ -138,33 +128,6 @@ impl Context {
             .cloned()
         })
     }
-
-    /// Chooses the agents that check in from now on. A host that was lost a moment ago still counts as
-    /// live, and a ban that named its agent would wait for it.
-    async fn ban_executors(&self, charter: &Charter, ban: &Ban) -> Result<Vec<KeyName>, Status> {
-        let tombstoned = self.machine(|machine| {
-            machine.state().ledger().map(|ledger| ledger.history().tombstoned(&ban.cluster))
-        })?;
-        let tombstoned = tombstoned.unwrap_or_default();
-        let choose = |since: LogTime| {
-            let action = (Kind::BanPeer, &ban.target, &[][..]);
-            let chosen = default_executors((charter, &ban.cluster), action, |line| {
-                let (state, heard) = self.presence.liveness(line.key.name());
-                let runs = state != AgentState::Silent && heard.is_none_or(|at| at >= since);
-                (runs && !tombstoned.contains(&line.member)).then_some(())
-            });
-            chosen.unwrap_or_default()
-        };
-        let asked = self.now();
-        self.activity.rouse(Some(&ban.cluster));
-        let all_checked_in = async {
-            while choose(asked) != choose(LogTime::MIN) {
-                sleep(LOOK_EVERY).await;
-            }
-        };
-        let _late = timeout(pace::extend(CHECK_IN_WITHIN), all_checked_in).await;
-        Ok(choose(asked))
-    }
 }
 
 impl Ban {
@@ -186,48 +149,14 @@ impl Ban {
         })
     }
 
-    fn proposal(
-        &self,
-        charter: &Charter,
-        proposer: KeyName,
-        executor: Vec<KeyName>,
-        now: LogTime,
-    ) -> Result<Proposal, Status> {
+    fn draft(&self, charter: &Charter) -> Result<Draft, Status> {
         let Self { cluster, target, digest, ttl, reason } = self;
-        let Some(line) = charter.cluster(cluster) else {
-            let what = format!("the charter has no cluster {cluster}");
-            return Err(Problem::new(ErrorCode::UnknownTarget, what).with("name", cluster).into());
-        };
-        if executor.is_empty() {
-            let what = format!(
-                "no running agent of {cluster} could enforce a ban of {target}; start the agents, \
-                 then submit the evidence again"
-            );
-            return Err(Problem::new(ErrorCode::RuleRefused, what)
-                .with("rule", "executor-silent")
-                .into());
-        }
-        let mut param: Vec<Param> = vec![parse("ttl", &format!("{TTL_PARAM} {}", ttl.get()))?];
-        let plan = plan(&line.adapter, Kind::BanPeer, target, &param);
-        param.extend(plan.rollback_param());
-        let proposal = Proposal {
-            origin: charter.origin.clone(),
-            epoch: charter.epoch,
-            charter: charter.id(),
-            cluster: cluster.clone(),
-            incident: parse("incident", &format!("{}-{}", Kind::BanPeer, now.get() / 1_000))?,
-            kind: Kind::BanPeer,
-            target: target.clone(),
-            proposer,
-            executor,
-            param,
-            plan: plan.digest,
-            reason: reason.clone(),
+        let wait = Duration::from_millis(charter.decision_wait(cluster).get());
+        Ok(Draft {
+            params: vec![parse("ttl", &format!("{TTL_PARAM} {}", ttl.get()))?],
             evidence: vec![*digest],
-            expires: now.saturating_add(OPEN_FOR).saturating_add(charter.decision_wait(cluster)),
-            nonce: Nonce::from_bytes(uuid::Uuid::new_v4().into_bytes()),
-        };
-        // The canonical text sorts repeated lines.
-        super::proposals::read_text(proposal.text().as_bytes())
+            expires: Some(VOTING_TIME + wait),
+            ..Draft::new(Kind::BanPeer, target.clone(), cluster.clone(), reason.clone())
+        })
     }
 }

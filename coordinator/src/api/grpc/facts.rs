@@ -25,7 +25,7 @@ impl Context {
         &self,
         request: ListFactsRequest,
     ) -> Result<ListFactsResponse, Status> {
-        let cluster: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
+        let cluster = self.cluster_filter(&request.cluster).await?;
         let agent: Option<KeyName> = parse_optional("agent", &request.agent)?;
         let read = self.read(request.consistency).await?;
         let filter = format!("facts {} {} {}", self.epoch(), request.cluster, request.agent);

@@ -38,14 +38,45 @@ pub(crate) struct LocatedDecision {
     pub(crate) decision: Decision,
     pub(super) bytes: Vec<u8>,
     pub(super) history: DecisionHistory,
+    /// The size of the log when `history` was read.
+    pub(super) read_to: u64,
+}
+
+impl LocatedDecision {
+    /// Returns whether the history shows the decision's end.
+    pub(super) fn has_ended(&self) -> bool {
+        let DecisionHistory { outcomes, voided, abandoned, released, continued_by, .. } =
+            &self.history;
+        *voided
+            || *abandoned
+            || *released
+            || continued_by.is_some()
+            || outcomes.len() >= self.decision.proposal.executor.len()
+    }
+
+    /// Adds the leaves that were appended since the history was read.
+    pub(super) fn catch_up(mut self, view: &LeavesView) -> Self {
+        leaves::forwards(view, self.read_to, u64::MAX, |at, bytes| {
+            self.history.read(at, &telling(bytes)?, &self.decision);
+            None::<()>
+        });
+        Self { read_to: view.size().get(), ..self }
+    }
 }
 
 /// Loads the decisions at the ascending `indexes`, with their histories.
 pub(super) fn place(view: &LeavesView, catalog: &Catalog, indexes: &[u64]) -> Vec<LocatedDecision> {
+    let read_to = view.size().get();
     let at = |&index: &u64| {
         let bytes = view.get(index).ok()??;
         let Leaf::Decision(decision) = Leaf::parse(&bytes).ok()? else { return None };
-        Some(LocatedDecision { index, decision, bytes, history: DecisionHistory::default() })
+        Some(LocatedDecision {
+            index,
+            decision,
+            bytes,
+            history: DecisionHistory::default(),
+            read_to,
+        })
     };
     let mut placed: Vec<LocatedDecision> = indexes.iter().filter_map(at).collect();
     for stretch in stretches(indexes) {
@@ -59,7 +90,7 @@ pub(super) fn place(view: &LeavesView, catalog: &Catalog, indexes: &[u64]) -> Ve
     }
     for LocatedDecision { index, decision, history, .. } in &mut placed {
         let late = catalog.late(decision.cluster.as_str(), decision.number.get());
-        for at in late.into_iter().filter(|at| *at >= after(*index).end) {
+        for at in late.into_iter().filter(|at| (after(*index).end..read_to).contains(at)) {
             if let Some(leaf) = view.get(at).ok().flatten().as_deref().and_then(telling) {
                 history.read(at, &leaf, decision);
             }

@@ -122,6 +122,18 @@ pub(crate) fn certificate(
     proof.map(|proof| proof.to_bytes()).map_err(|error| failed(&error))
 }
 
+/// Adds the certificate to a full leaf, if `certified` includes it.
+pub(super) fn add_proof(
+    view: &LeavesView,
+    leaf: &mut pb::Leaf,
+    certified: Option<&Certified>,
+) -> Result<(), Status> {
+    if let Some(certified) = certified.filter(|certified| leaf.index < certified.size) {
+        leaf.proof = certificate(view, leaf.index, leaf.content.clone(), certified)?;
+    }
+    Ok(())
+}
+
 /// Returns the error for a leaf that has fewer than k cosignatures.
 pub(crate) fn not_certified(context: &Context, index: u64) -> Status {
     let need = context.handle.in_force().map_or(0, |known| known.charter.threshold);
@@ -202,12 +214,13 @@ fn whole(view: &LeavesView, start: u64, end: u64) -> Option<Vec<(u64, Vec<u8>)>>
 
 /// An ended proposal, from the leaf that ended it.
 pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb::Proposal> {
-    let mut end_detail = String::new();
+    let (mut end_detail, mut approved) = (String::new(), None);
     let (proposal, state, token, number, notes) = match Leaf::parse(bytes).ok()? {
         // A continuation is the same proposal again.
         Leaf::Decision(decision) if decision.continues.is_none() => {
             let (token, number) = (decision.token().to_string(), decision.number.get());
             let votes = decision.votes.to_bytes();
+            approved = Some(decision.approved.into());
             (decision.proposal, ProposalState::Decided, token, number, (votes, Vec::new()))
         }
         Leaf::Void(void) if void.decision().is_none() => {
@@ -233,6 +246,7 @@ pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb:
     let mut shown = show::proposal_text(&proposal, full);
     shown.state = state.into();
     shown.end_detail = end_detail;
+    shown.approved = approved;
     shown.token = token;
     shown.decision_number = number;
     shown.leaf_index = Some(index);

@@ -1,11 +1,11 @@
 //! The `Log` service: heads, leaves, proofs, certificates, decisions and watches.
 
+use std::sync::Arc;
+
 use futures::stream::BoxStream;
 use quorate_attest::{
-    id::ClusterId,
     merkle::{leaf_hash, prove_consistency, prove_inclusion, root_at},
     number::{LeafIndex, TreeSize},
-    remediation::Kind,
 };
 use quorate_platform::blocking;
 use quorate_proto::{
@@ -29,8 +29,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, history::TOGETHER_MAX, leaves, log_watch::LogWatch, off_runtime,
-    parse_optional, show, size_limit::Room, watch,
+    Context, caller, decision_watch, filter::check_values, history::TOGETHER_MAX, leaves,
+    log_watch::LogWatch, off_runtime, show, size_limit::Room, watch,
 };
 use crate::replica::error::{malformed, unless_behind};
 use crate::signer::Certified;
@@ -65,7 +65,7 @@ impl Log for Context {
         let request = request.into_inner();
         let view = known_view(request.view, View::Full)?;
         let read = self.read(request.consistency).await?;
-        let leaf = self.leaf(request.index, view).await?;
+        let leaf = self.leaf(request.index, view, self.certified()).await?;
         Ok(Response::new(GetLeafResponse { leaf: Some(leaf), read: Some(read) }))
     }
 
@@ -80,12 +80,15 @@ impl Log for Context {
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let from = page.after_index()?.map_or(request.from_index, |after| after + 1);
         let read = self.read(request.consistency).await?;
-        let certified = self.certified_size();
+        self.cluster_filter(&request.cluster).await?;
+        check_values::<pb::LeafKind>("kinds", &request.kinds)?;
+        let certified = self.certified();
         let view = self.view()?;
         let size = view.size().get();
         let room = page.size();
-        let (leaves, end) =
-            off_runtime(move || list(&view, from, room, &request, detail, certified)).await?;
+        let listed =
+            off_runtime(move || list(&view, from, room, &request, detail, certified.as_deref()));
+        let (leaves, end) = listed.await??;
         let next_page_token = end.map(|end| page.token_of_index(end)).unwrap_or_default();
         Ok(Response::new(ListLeavesResponse { leaves, next_page_token, size, read: Some(read) }))
     }
@@ -162,8 +165,8 @@ impl Log for Context {
             }
             None => return Err(malformed("of", "a decision or a leaf index is needed")),
         };
-        let leaf = self.leaf(index, View::WithProof).await?;
-        let certified = self.certified().ok_or_else(|| leaves::not_certified(self, index))?;
+        let certified = self.certified();
+        let leaf = self.leaf(index, View::WithProof, certified.clone()).await?;
         let token = match quorate_attest::leaf::Leaf::parse(&leaf.content) {
             Ok(quorate_attest::leaf::Leaf::Decision(decision)) => decision.token().to_string(),
             Ok(_) | Err(_) => String::new(),
@@ -171,7 +174,7 @@ impl Log for Context {
         Ok(Response::new(GetCertificateResponse {
             certificate: leaf.proof,
             leaf_index: index,
-            head: Some(show::head(&certified)),
+            head: certified.as_deref().map(show::head),
             token,
             read: Some(read),
         }))
@@ -205,9 +208,7 @@ impl Log for Context {
         let full = view != View::Basic;
         let found = self.decision(&name.cluster, name.number, full).await?;
         let mut decision = found.ok_or_else(|| self.unknown_decision(&name))?;
-        if view == View::WithProof && decision.leaf_index < self.certified_size() {
-            decision.certificate = self.leaf(decision.leaf_index, View::WithProof).await?.proof;
-        }
+        self.add_certificate(&mut decision, view).await?;
         Ok(Response::new(GetDecisionResponse { decision: Some(decision), read: Some(read) }))
     }
 
@@ -221,9 +222,10 @@ impl Log for Context {
             request.cluster, request.kind, request.target, request.states, request.unacknowledged
         );
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
-        let full = known_view(request.view, View::Basic)? != View::Basic;
+        let detail = known_view(request.view, View::Basic)?;
         let read = self.read(request.consistency).await?;
-        self.check_filter(&request)?;
+        self.check_filter(&request.cluster, &request.kind).await?;
+        check_values::<pb::DecisionState>("states", &request.states)?;
         let mut before = match page.after_index()? {
             Some(after) => after,
             None => self.handle.leaves().size().get(),
@@ -244,8 +246,9 @@ impl Log for Context {
                 break;
             };
             let index = placed.index;
-            let shown = self.show_decision(placed, full).await?;
+            let mut shown = self.show_decision(placed, detail != View::Basic).await?;
             if wanted(&shown, &request) {
+                self.add_certificate(&mut shown, detail).await?;
                 if !room.take(&shown) {
                     break;
                 }
@@ -269,8 +272,9 @@ impl Log for Context {
         if request.from_index > size {
             return Err(out_of_range("from_index", request.from_index, size));
         }
+        self.check_filter(&request.cluster, &request.kind).await?;
         let (events, stream) = mpsc::channel(16);
-        let watch = watch::decisions(self.clone(), request, events.clone());
+        let watch = decision_watch::run(self.clone(), request, events.clone());
         watch::spawn(self.stop.clone(), watching, events, watch);
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -309,39 +313,43 @@ fn list(
     room: usize,
     request: &ListLeavesRequest,
     detail: View,
-    certified: u64,
-) -> (Vec<pb::Leaf>, Option<u64>) {
+    head: Option<&Certified>,
+) -> Result<(Vec<pb::Leaf>, Option<u64>), Status> {
+    let certified = head.map_or(0, |head| head.size);
+    let head = head.filter(|_| detail == View::WithProof);
     let mut listed = Vec::new();
     let mut bytes_used = 0;
     let mut last = None;
     let stopped = leaves::forwards(view, from, leaves::SCAN_MAX, |index, bytes| {
         last = Some(index);
-        let shown = leaves::leaf(index, bytes, detail, certified);
+        let mut shown = leaves::leaf(index, bytes, detail, certified);
         let is_wanted = (request.cluster.is_empty() || request.cluster == shown.cluster)
             && (request.kinds.is_empty() || request.kinds.contains(&shown.kind));
         if is_wanted {
-            bytes_used += bytes.len();
+            if let Err(failed) = leaves::add_proof(view, &mut shown, head) {
+                return Some(Err(failed));
+            }
+            bytes_used += bytes.len() + shown.proof.len();
             listed.push(shown);
         }
-        (listed.len() == room || bytes_used > BYTES_MAX).then_some(index)
+        (listed.len() == room || bytes_used > BYTES_MAX).then_some(Ok(index))
     });
-    let end = stopped.or(last).filter(|end| end + 1 < view.size().get());
-    (listed, end)
+    let end = stopped.transpose()?.or(last).filter(|end| end + 1 < view.size().get());
+    Ok((listed, end))
 }
 
 impl Context {
-    /// Refuses a filter that can match nothing. A cluster that has left the charter keeps its decisions.
-    fn check_filter(&self, request: &ListDecisionsRequest) -> Result<(), Status> {
-        parse_optional::<Kind>("kind", &request.kind)?;
-        let Some(cluster) = parse_optional::<ClusterId>("cluster", &request.cluster)? else {
-            return Ok(());
-        };
-        let is_known = self.machine(move |machine| {
-            machine.state().ledger().is_none_or(|it| {
-                it.charter().cluster(&cluster).is_some() || it.history().cluster(&cluster).is_some()
-            })
-        })?;
-        if is_known { Ok(()) } else { Err(malformed("cluster", "the charter has no such cluster")) }
+    /// Adds a decision's certificate, if `detail` asks for it and the decision is certified.
+    pub(super) async fn add_certificate(
+        &self,
+        decision: &mut pb::Decision,
+        detail: View,
+    ) -> Result<(), Status> {
+        if detail == View::WithProof && decision.leaf_index < self.certified_size() {
+            let leaf = self.leaf(decision.leaf_index, detail, self.certified()).await?;
+            decision.certificate = leaf.proof;
+        }
+        Ok(())
     }
 
     fn unknown_decision(&self, name: &pb::DecisionRef) -> Status {
@@ -352,7 +360,7 @@ impl Context {
         unless_behind(&self.handle, problem).into()
     }
 
-    pub(crate) fn certified(&self) -> Option<std::sync::Arc<Certified>> {
+    pub(crate) fn certified(&self) -> Option<Arc<Certified>> {
         self.signer.certified().borrow().clone()
     }
 
@@ -374,12 +382,16 @@ impl Context {
         }
     }
 
-    /// Returns one leaf, with its certificate if requested.
-    async fn leaf(&self, index: u64, detail: View) -> Result<pb::Leaf, Status> {
+    /// Returns one leaf, with its certificate under the head `certified` if requested.
+    async fn leaf(
+        &self,
+        index: u64,
+        detail: View,
+        certified: Option<Arc<Certified>>,
+    ) -> Result<pb::Leaf, Status> {
         let view = self.view()?;
         let size = view.size().get();
-        let certified = self.certified();
-        let certified_size = self.certified_size();
+        let certified_size = certified.as_ref().map_or(0, |certified| certified.size);
         if index >= size {
             return Err(out_of_range("index", index, size));
         }
@@ -389,9 +401,8 @@ impl Context {
         let read = blocking::run(move || {
             let bytes = view.get(index).ok()??;
             let mut leaf = leaves::leaf(index, &bytes, detail, certified_size);
-            if let (View::WithProof, Some(certified)) = (detail, certified) {
-                leaf.proof = leaves::certificate(&view, index, bytes, &certified).ok()?;
-            }
+            let head = certified.filter(|_| detail == View::WithProof);
+            leaves::add_proof(&view, &mut leaf, head.as_deref()).ok()?;
             Some(leaf)
         });
         unread(read.await)

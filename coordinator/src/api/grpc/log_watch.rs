@@ -85,10 +85,13 @@ impl LogWatch {
     /// Queues the updates that this watcher lacks.
     async fn look(&mut self) -> Result<(), Status> {
         let newest = self.feed.newest();
-        if self.next < newest.size {
-            let leaves = match newest.since(self.next, self.view) {
+        let with_proof = self.view == View::WithProof;
+        let certified = newest.head.as_ref().map_or(0, |head| head.size);
+        let size = if with_proof { certified.min(newest.size) } else { newest.size };
+        if self.next < size {
+            let leaves = match newest.since(self.next, self.view).filter(|_| !with_proof) {
                 Some(leaves) => leaves,
-                None => self.older(self.next..newest.size).await?,
+                None => self.older(self.next..size).await?,
             };
             self.next = leaves.last().map_or(self.next, |leaf| leaf.index + 1);
             self.ready.extend(leaves.into_iter().map(Event::Leaf));
@@ -107,12 +110,16 @@ impl LogWatch {
 
     /// Returns the first of these leaves, from the store.
     async fn older(&self, range: Range<u64>) -> Result<Vec<pb::Leaf>, Status> {
-        let (log, view) = (self.context.view()?, self.view);
-        let certified = self.context.certified_size();
+        // The head first, so that the log has all its leaves.
+        let (head, log, view) = (self.context.certified(), self.context.view()?, self.view);
+        let certified = head.as_ref().map_or(0, |head| head.size);
+        let head = head.filter(|_| view == View::WithProof);
         let read = blocking::run(move || {
-            let leaves = log.range(range, BYTES_MAX).ok()?.into_iter();
-            let shown = leaves.map(|(index, bytes)| leaves::leaf(index, &bytes, view, certified));
-            Some(shown.collect())
+            let show = |(index, bytes): (u64, Vec<u8>)| {
+                let mut leaf = leaves::leaf(index, &bytes, view, certified);
+                leaves::add_proof(&log, &mut leaf, head.as_deref()).ok().map(|()| leaf)
+            };
+            log.range(range, BYTES_MAX).ok()?.into_iter().map(show).collect()
         });
         unread(read.await)
     }

@@ -9,9 +9,11 @@ mod agents;
 pub(crate) mod amendments;
 mod automation;
 mod bans;
+mod build;
 pub(crate) mod charters;
 mod check_ins;
 mod clock_alarms;
+mod decision_watch;
 mod decisions;
 mod evidence;
 mod evidence_copies;
@@ -19,6 +21,7 @@ mod executors;
 mod explain;
 mod facts;
 pub(crate) mod feed;
+mod filter;
 mod history;
 mod hosts;
 mod incidents;
@@ -41,7 +44,7 @@ mod votes;
 mod watch;
 
 #[cfg(test)]
-pub(crate) use self::{leaves::SCAN_MAX, status::UNACKNOWLEDGED_MAX, watch::FOLLOWED_MAX};
+pub(crate) use self::{decision_watch::FOLLOWED_MAX, leaves::SCAN_MAX, status::UNACKNOWLEDGED_MAX};
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

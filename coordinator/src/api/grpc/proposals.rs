@@ -1,5 +1,6 @@
-//! The `Proposals` service: open, get, list, watch and veto.
+//! The `Proposals` service: build, open, get, list, watch and veto.
 
+use prost::Message as _;
 use quorate_attest::{
     id::ProposalId,
     ladder::Rung,
@@ -12,14 +13,13 @@ use quorate_attest::{
 };
 use quorate_core::{Body, Machine, Novelty, Outcome};
 use quorate_proto::{
-    convert,
     error_code::ErrorCode,
     page::Page,
     pb::v1::{
-        self as pb, GetProposalRequest, GetProposalResponse, ListProposalsRequest,
-        ListProposalsResponse, OpenProposalRequest, OpenProposalResponse, ProposalState,
-        VetoProposalRequest, VetoProposalResponse, View, WatchProposalsRequest,
-        WatchProposalsResponse, proposals_server::Proposals,
+        self as pb, BuildProposalRequest, BuildProposalResponse, GetProposalRequest,
+        GetProposalResponse, ListProposalsRequest, ListProposalsResponse, OpenProposalRequest,
+        OpenProposalResponse, ProposalState, VetoProposalRequest, VetoProposalResponse, View,
+        WatchProposalsRequest, WatchProposalsResponse, proposals_server::Proposals,
     },
     problem::Problem,
 };
@@ -28,8 +28,14 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, leaves, off_runtime, own_text, parse, show, size_limit::Room, watch};
-use crate::replica::{error::malformed, verify};
+use super::{
+    Context, caller, filter::check_values, leaves, log::known_view, off_runtime, own_text, parse,
+    show, size_limit::Room, watch,
+};
+use crate::replica::{
+    error::{malformed, read_status},
+    verify,
+};
 
 /// A proposal's text is at most this long.
 pub(crate) const TEXT_BYTES_MAX: usize = Proposal::BYTES_MAX;
@@ -43,6 +49,26 @@ enum Cursor {
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Proposals for Context {
+    async fn build_proposal(
+        &self,
+        request: Request<BuildProposalRequest>,
+    ) -> Result<Response<BuildProposalResponse>, Status> {
+        let proposer = caller(&request)?.key_name();
+        let request = request.into_inner();
+        // A text that fits needs a request of about its own size.
+        if request.encoded_len() > 2 * TEXT_BYTES_MAX {
+            return Err(malformed("params", format!("a text has at most {TEXT_BYTES_MAX} bytes")));
+        }
+        self.handle.current().await.map_err(|error| read_status(&error))?;
+        let in_force = verify::in_force(&self.handle)?;
+        let charter = &in_force.charter;
+        let only = charter.cluster.first().filter(|_| charter.cluster.len() == 1);
+        let draft = request.draft(only.map(|line| &line.name)).map_err(|no| *no)?;
+        let proposal = self.build(draft, charter, proposer).await?;
+        let proposal = Some(show::proposal_text(&proposal, true));
+        Ok(Response::new(BuildProposalResponse { proposal }))
+    }
+
     async fn open_proposal(
         &self,
         request: Request<OpenProposalRequest>,
@@ -113,7 +139,7 @@ impl Proposals for Context {
     ) -> Result<Response<GetProposalResponse>, Status> {
         let request = request.into_inner();
         let id: ProposalId = parse("id", &request.id)?;
-        let view = convert::known::<View>("view", request.view).map_err(Problem::from)?;
+        let view = known_view(request.view, View::Full)?;
         let read = self.read(request.consistency).await?;
         let proposal = self.proposal(&id, view != View::Basic).await?;
         let proposal = proposal.ok_or_else(|| unknown(&id))?;
@@ -132,7 +158,9 @@ impl Proposals for Context {
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let after = cursor(&page)?;
         let read = self.read(request.consistency).await?;
-        let full = matches!(View::try_from(request.view), Ok(View::Full | View::WithProof));
+        self.check_filter(&request.cluster, &request.kind).await?;
+        check_values::<ProposalState>("states", &request.states)?;
+        let full = known_view(request.view, View::Basic)? != View::Basic;
         let mut proposals = Vec::new();
         let (mut last, mut room) = (None, Room::of_page(page.size()));
         if !matches!(after, Some(Cursor::Leaf(_))) {
@@ -173,6 +201,7 @@ impl Proposals for Context {
     ) -> Result<Response<Self::WatchProposalsStream>, Status> {
         let watching = self.watches.open(&caller(&request)?)?;
         let request = request.into_inner();
+        self.cluster_filter(&request.cluster).await?;
         let (events, stream) = mpsc::channel(16);
         let watch = watch::proposals(self.clone(), request, events.clone());
         watch::spawn(self.stop.clone(), watching, events, watch);

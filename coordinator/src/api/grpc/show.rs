@@ -13,7 +13,7 @@ use quorate_attest::{
     vote::VoteChoice,
 };
 use quorate_core::{
-    BudgetLeft, Health, Machine, Observers, OpenProposal, ProposalStatus, Rejection, health,
+    BudgetLeft, Health, Ledger, Machine, Observers, OpenProposal, ProposalStatus, Rejection, health,
 };
 use quorate_proto::pb::v1::{
     self as pb, ActionClass, MemberState, ProposalState, TallyState, ValidatorRole,
@@ -144,12 +144,20 @@ pub(crate) fn fit_commands(
 }
 
 /// Converts the remainder of a budget.
-pub(crate) fn budget(left: &BudgetLeft, waiting: &[Rejection]) -> pb::Budget {
+pub(crate) fn budget(
+    ledger: &Ledger,
+    left: &BudgetLeft,
+    waiting: &[Rejection],
+    now: LogTime,
+) -> pb::Budget {
+    let (attempts, attempts_max) = ledger.attempts(&left.key, now).unwrap_or_default();
     let mut shown = pb::Budget {
         key: left.key.to_string(),
         used: narrow(left.burst.saturating_sub(left.left)),
         limit: narrow(left.burst),
         period: Some(std::time::Duration::from_millis(left.period_ms).into()),
+        attempts: narrow(attempts),
+        attempts_max: narrow(attempts_max),
         ..pb::Budget::default()
     };
     for reason in waiting {
@@ -182,10 +190,6 @@ pub(crate) fn narrow(count: u64) -> u32 {
 
 /// Converts a proposal's own fields, without its status.
 pub(crate) fn proposal_text(proposal: &Proposal, full: bool) -> pb::Proposal {
-    let param = |param: &quorate_attest::proposal::Param| {
-        let values = std::iter::once(&param.value).chain(&param.extra);
-        pb::Param { key: param.key.to_string(), values: values.map(ToString::to_string).collect() }
-    };
     pb::Proposal {
         id: proposal.id().to_string(),
         cluster: proposal.cluster.to_string(),
@@ -195,7 +199,8 @@ pub(crate) fn proposal_text(proposal: &Proposal, full: bool) -> pb::Proposal {
         target: proposal.target.to_string(),
         proposer: proposal.proposer.to_string(),
         executors: proposal.executor.iter().map(ToString::to_string).collect(),
-        params: proposal.param.iter().map(param).collect(),
+        params: proposal.param.iter().map(Into::into).collect(),
+        values: quorate_attest::run::values_of(&proposal.param),
         plan: proposal.plan.to_string(),
         reason: proposal.reason.to_text(),
         evidence: proposal.evidence.iter().map(ToString::to_string).collect(),
@@ -284,7 +289,11 @@ pub(crate) fn assessment(
         blocks,
         next_token: number.map(|number| ledger.token(number).to_string()).unwrap_or_default(),
         fenced: fenced.into_iter().collect(),
-        budgets: standing.budget.iter().map(|left| budget(left, &standing.waiting_for)).collect(),
+        budgets: standing
+            .budget
+            .iter()
+            .map(|left| budget(ledger, left, &standing.waiting_for, now))
+            .collect(),
         veto_until: veto.filter(|veto| veto.get() > 0).map(|veto| now.saturating_add(veto).into()),
         answering,
         members,
@@ -389,8 +398,8 @@ pub(crate) fn agent(machine: &Machine, name: &KeyName, now: LogTime) -> Option<p
     })
 }
 
-/// A pause in force, and the operators who still hold it.
-pub(crate) fn pause(pause: &Pause, leaf_index: u64, operators: Vec<String>) -> pb::Pause {
+/// Converts a pause in force, without the index of its leaf.
+pub(crate) fn pause(pause: &Pause, since: Option<LogTime>, operators: Vec<String>) -> pb::Pause {
     pb::Pause {
         id: pause.digest().to_string(),
         cluster: match &pause.cluster {
@@ -399,9 +408,9 @@ pub(crate) fn pause(pause: &Pause, leaf_index: u64, operators: Vec<String>) -> p
         },
         operators,
         reason: pause.reason.to_text(),
-        since: None,
+        since: since.map(Into::into),
         until: pause.until.map(Into::into),
-        leaf_index,
+        leaf_index: 0,
     }
 }
 

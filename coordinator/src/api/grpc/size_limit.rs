@@ -90,6 +90,7 @@ pub(crate) fn fit_status(mut status: pb::GetStatusResponse) -> pb::GetStatusResp
     let running = actions.filter_map(|action| action.decision.as_mut());
     for decision in running.chain(&mut status.unacknowledged) {
         (decision.approved_by, decision.executions) = Default::default();
+        (decision.params, decision.values, decision.reason) = Default::default();
     }
     let (mut bytes, alarms) = (status.encoded_len(), status.alarms.len());
     while bytes > ITEMS_BYTES_MAX
@@ -98,8 +99,8 @@ pub(crate) fn fit_status(mut status: pb::GetStatusResponse) -> pb::GetStatusResp
         bytes -= alarm.encoded_len();
     }
     let message = format!(
-        "this status omits the voters and executions of decisions, and {} alarms, to fit into one \
-         message; see `quorate decision show` and `quorate incident list`",
+        "this status omits the voters, executions, parameters and reasons of decisions, and {} \
+         alarms, to fit into one message; see `quorate decision show` and `quorate incident list`",
         alarms - status.alarms.len()
     );
     status.alarms.push(pb::Alarm { name: "shortened".to_owned(), message, since: None });

@@ -7,7 +7,7 @@ use quorate_proto::pb::v1::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, show};
+use super::{Context, caller, log::known_view, show};
 use crate::replica::verify;
 
 #[tonic::async_trait]
@@ -19,7 +19,7 @@ impl Votes for Context {
     ) -> Result<Response<SubmitVoteResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let view = request.view();
+        let view = known_view(request.view, View::Full)?;
         let vote: Signed<Vote> =
             verify::verified(&self.handle, &self.verifiers, &request.note).await?;
         let id = vote.statement.proposal;
@@ -28,6 +28,8 @@ impl Votes for Context {
         })?;
         self.expect(request.expect, cluster).await?;
         let voters: Vec<String> = vote.lines.iter().map(|line| line.name.clone()).collect();
+        // For one line, the outcome says whether it is new.
+        let counted = if voters.len() > 1 { self.counted(&vote)? } else { Vec::new() };
         let body = Body::Vote(vote);
         let (outcome, leaves, applied_index) = if request.validate_only {
             (self.consider(body).await?, 0..0, 0)
@@ -83,10 +85,22 @@ impl Votes for Context {
             proposal_id: proposal.to_string(),
             state: state.into(),
             tally,
-            already_counted: if novelty == Novelty::Repeated { voters } else { Vec::new() },
+            already_counted: if novelty == Novelty::Repeated { voters } else { counted },
             waiting_for,
             decision,
             applied_index,
         }))
+    }
+}
+
+impl Context {
+    /// Returns the signers of `vote` whose same verdict is counted already.
+    fn counted(&self, vote: &Signed<Vote>) -> Result<Vec<String>, Status> {
+        let known = self.machine(|machine| {
+            machine.state().open().get(&vote.statement.proposal)?.note(vote.statement.verdict)
+        })?;
+        let known = known.map(|note| note.lines).unwrap_or_default();
+        let signers = vote.lines.iter().map(|line| &line.name);
+        Ok(signers.filter(|name| known.iter().any(|line| line.name == **name)).cloned().collect())
     }
 }

@@ -295,6 +295,13 @@ impl Agents for Fake {
 impl Proposals for Fake {
     type WatchProposalsStream = Stream<WatchProposalsResponse>;
 
+    async fn build_proposal(
+        &self,
+        _: Request<quorate_proto::pb::v1::BuildProposalRequest>,
+    ) -> Result<Response<quorate_proto::pb::v1::BuildProposalResponse>, Status> {
+        not_faked()
+    }
+
     async fn open_proposal(
         &self,
         _: Request<OpenProposalRequest>,

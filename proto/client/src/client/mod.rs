@@ -1,4 +1,4 @@
-//! The client: its lists, watches and votes.
+//! The client: its proposals, lists, watches and votes.
 
 mod open;
 mod verify;
@@ -20,6 +20,7 @@ use quorate_proto::pb::v1::{self as pb, Consistency, View};
 use tokio::sync::Mutex;
 
 pub use self::open::Options;
+use crate::action::Action;
 use crate::authorities::Authorities;
 use crate::decision::{Decision, DecisionWatch};
 use crate::error::{Error, ErrorKind};
@@ -54,6 +55,32 @@ impl Client {
     /// Returns the key name of this client, such as `example.org/prod/operator/auditor`.
     pub fn name(&self) -> &str {
         self.voter.name.as_str()
+    }
+
+    /// Opens a proposal of `action`, without voting on it. A coordinator writes the text, which is opened
+    /// only if it says what `action` asks for. Each call opens another proposal.
+    ///
+    /// # Errors
+    /// A refusal, or [`ErrorKind::Unverified`] if the coordinator wrote something else. After
+    /// [`ErrorKind::Unavailable`] the proposal may be open; it does nothing without votes.
+    pub async fn propose(&self, action: &Action) -> Result<Proposal, Error> {
+        let built = self.calls.build_proposal(action.request.clone()).await?;
+        let built = built.proposal.unwrap_or_default();
+        self.read_own(action, &built)?;
+        let request = pb::OpenProposalRequest { text: built.text, ..Default::default() };
+        let opened = self.calls.open_proposal(request).await?;
+        self.read_own(action, &opened.proposal.unwrap_or_default())
+    }
+
+    /// Parses a proposal that a coordinator has sent for `action`.
+    fn read_own(&self, action: &Action, shown: &pb::Proposal) -> Result<Proposal, Error> {
+        let proposal = self.voter.read(shown)?;
+        let asked = action.request.draft(Some(&proposal.statement.cluster));
+        let asked = asked.map_err(|why| unverified(format!("a coordinator accepted {why}")))?;
+        match asked.differs_from(&proposal.statement) {
+            Some(field) => Err(unverified(format!("a coordinator changed the proposal's {field}"))),
+            None => Ok(proposal),
+        }
     }
 
     /// Returns the proposal with this id: `sha256:` and 64 hexadecimal digits.
