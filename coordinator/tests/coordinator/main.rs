@@ -1,6 +1,7 @@
 //! The coordinator as a whole, over real TLS on loopback ports. One program: each more would compile all of it again.
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+mod api;
 mod cluster;
 mod clusters;
 mod config;

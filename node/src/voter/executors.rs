@@ -9,7 +9,6 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
-use quorate_member::primitive::failover::{LOST_PARAM, TO_PARAM};
 use quorate_member::probe::Reading;
 use quorate_member::probe::detect::Agreement;
 use quorate_systems as systems;
@@ -34,16 +33,6 @@ impl Roster<'_> {
     /// agents that are running; the list is empty if there is none.
     #[must_use]
     pub fn choose(&self, kind: Kind, target: &Word, params: &[Param]) -> Option<Vec<KeyName>> {
-        // As for a failover, one running agent acts: the chosen standby's, and never a lost member's.
-        let by_one = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::RevokeKey);
-        let names = |key: &str, line: &AgentLine| {
-            let lists = params.iter().filter(|param| by_one && param.key.as_str() == key);
-            lists.flat_map(|it| it.value.as_str().split(',')).any(|it| it == line.member.as_str())
-        };
-        // An archive belongs to no member, so any running agent can replay and promote it.
-        let is_archive = matches!(kind, Kind::Replay | Kind::PromoteReplay)
-            && target.as_str().starts_with("archive:");
-        let kind = if by_one || is_archive { Kind::Failover } else { kind };
         // Any agent reaches a shared engine, so that of a failed node acts only if it is heard.
         let line = self.charter.cluster(self.cluster);
         let system = line.and_then(|line| systems::profile(line.adapter.as_str()));
@@ -57,12 +46,10 @@ impl Roster<'_> {
                 && self.running().any(|other| other.member != line.member)
         };
         let is_lost = |line: &AgentLine| {
-            names(LOST_PARAM, line)
-                || is_shared && self.is_suspected(line) && !self.is_heard(line)
-                || is_passed_over(line)
+            is_shared && self.is_suspected(line) && !self.is_heard(line) || is_passed_over(line)
         };
         default_executors((self.charter, self.cluster), (kind, target, params), |line| {
-            let rank = (!names(TO_PARAM, line), self.is_suspected(line), !self.is_heard(line));
+            let rank = (self.is_suspected(line), !self.is_heard(line));
             (self.is_running(line) && !is_lost(line)).then_some(rank)
         })
     }

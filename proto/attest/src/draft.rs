@@ -1,6 +1,6 @@
 //! The action that somebody asks for, and its completion to a proposal.
 //!
-//! The command line and the coordinators' `BuildProposal` write proposals here, so both write the same.
+//! The command line and the coordinators' `BuildProposal` both write proposals here.
 //! Completion adds only what follows from the charter and the request. It never adds an attestation or
 //! an accepted loss, because those are the word of the people who vote.
 
@@ -10,11 +10,12 @@ use std::time::Duration;
 use thiserror::Error;
 
 use crate::charter::Charter;
+use crate::executors::can_perform;
 use crate::id::{ClusterId, Digest, IdError, IncidentId, KeyName, Nonce, Sentence, Word};
 use crate::log_time::{LogTime, Span};
 use crate::plan::{ROLLBACK_PARAM, plan};
 use crate::proposal::{Param, Proposal};
-use crate::remediation::Kind;
+use crate::remediation::{Executors, Kind};
 use crate::run;
 use crate::text::{Statement as _, TextError};
 
@@ -128,16 +129,25 @@ impl Draft {
     }
 
     /// Returns the first field in which `proposal`, which somebody else wrote, is not what this asks for.
-    pub fn differs_from(&self, proposal: &Proposal) -> Option<&'static str> {
+    ///
+    /// `charter` need not be verified: a proposal that names a false one is never decided. The writer's word
+    /// that a member is dead is not taken, so a kind for all agents must have all, unless this names some.
+    pub fn differs_from(&self, proposal: &Proposal, charter: &Charter) -> Option<&'static str> {
         let asked = self.params_for(proposal.executor.len());
         // Every executor computes the rollback for itself, and refuses another.
         let written = proposal.param.iter().filter(|param| param.key.as_str() != ROLLBACK_PARAM);
         let is_named = |agent: &KeyName| self.executors.iter().any(|typed| names(typed, agent));
         let is_there = |typed: &String| proposal.executor.iter().any(|agent| names(typed, agent));
-        let has_executors = self.executors.is_empty()
-            || proposal.executor.iter().all(is_named) && self.executors.iter().all(is_there);
+        let has_executors = if !self.executors.is_empty() {
+            proposal.executor.iter().all(is_named) && self.executors.iter().all(is_there)
+        } else if matches!(self.kind.row().executors, Executors::All) {
+            charter.agents(&self.cluster).all(|line| proposal.executor.contains(line.key.name()))
+        } else {
+            can_perform(charter, proposal)
+        };
         let evidence = BTreeSet::from_iter(&self.evidence);
         [
+            ("charter", charter.id() == proposal.charter),
             ("cluster", self.cluster == proposal.cluster),
             ("kind", self.kind == proposal.kind),
             ("target", self.target == proposal.target),
@@ -154,7 +164,8 @@ impl Draft {
     /// Returns the parameters, with the defaults of those that the kind's text must state.
     fn params_for(&self, executors: usize) -> Vec<Param> {
         let is_missing = |default: &Param| self.params.iter().all(|param| param.key != default.key);
-        let defaults = run::default_params(self.kind, executors).filter(is_missing);
+        let defaults = run::default_params(self.kind, &self.params, executors);
+        let defaults = defaults.into_iter().filter(is_missing);
         self.params.iter().cloned().chain(defaults).collect()
     }
 
@@ -213,12 +224,12 @@ mod tests {
         let (proposer, nonce) = (own.key.name().clone(), Nonce::from_bytes([1; 16]));
         let built = draft.clone().complete(&charter, proposer, Vec::new(), LogTime::MIN, nonce);
         let built = built.unwrap();
-        assert_eq!(draft.differs_from(&built), None);
+        assert_eq!(draft.differs_from(&built, &charter), None);
 
         let after = |change: &dyn Fn(&mut Proposal)| {
             let mut changed = built.clone();
             change(&mut changed);
-            draft.differs_from(&changed).unwrap()
+            draft.differs_from(&changed, &charter).unwrap()
         };
         assert_eq!(after(&|it| it.cluster = "other".parse().unwrap()), "cluster");
         assert_eq!(after(&|it| it.kind = Kind::UnbanPeer), "kind");
@@ -230,5 +241,16 @@ mod tests {
         assert_eq!(after(&|it| it.executor.push(other.key.name().clone())), "executors");
         assert_eq!(after(&|it| it.executor.clear()), "executors");
         assert_eq!(after(&|it| it.evidence.push(Digest::of(b"x"))), "evidence");
+        assert_eq!(after(&|it| it.charter = crate::id::CharterId(Digest::of(b"x"))), "charter");
+
+        // A run for all hosts, which its writer has narrowed to one that is then enough.
+        let run = Draft::new(Kind::Run, "action:a".parse().unwrap(), draft.cluster, draft.reason);
+        let on = |hosts| {
+            let written =
+                run.clone().complete(&charter, built.proposer.clone(), hosts, LogTime::MIN, nonce);
+            run.differs_from(&written.unwrap(), &charter)
+        };
+        let all = Vec::from_iter(charter.agents(&run.cluster).map(|line| line.key.name().clone()));
+        assert_eq!((on(all[..1].to_vec()), on(all)), (Some("executors"), None));
     }
 }

@@ -63,12 +63,25 @@ impl Placement {
 ///
 /// An action that only certain agents can perform gets those, running or not. Any other action gets
 /// agents that are running; the list is empty if there is none. A ban of a member gets every running
-/// agent except that member's. Enforcers' agents get only bans, unbans and actions on their own members.
+/// agent except that member's. Enforcers' agents get only bans, unbans, runs and actions on their own members.
 pub fn default_executors<R: Ord>(
     (charter, cluster): (&Charter, &ClusterId),
     (kind, target, params): (Kind, &Word, &[Param]),
     rank: impl Fn(&AgentLine) -> Option<R>,
 ) -> Option<Vec<KeyName>> {
+    // As for a failover, one running agent acts: the chosen standby's, and never a lost member's.
+    let by_one = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::RevokeKey);
+    let names = |key: &str, line: &AgentLine| {
+        let lists = params.iter().filter(|param| by_one && param.key.as_str() == key);
+        lists.flat_map(|it| it.value.as_str().split(',')).any(|it| it == line.member.as_str())
+    };
+    let rank = |line: &AgentLine| {
+        rank(line).filter(|_| !names("lost", line)).map(|rank| (!names("to", line), rank))
+    };
+    // An archive belongs to no member, so any running agent can replay and promote it.
+    let is_archive = matches!(kind, Kind::Replay | Kind::PromoteReplay)
+        && target.as_str().starts_with("archive:");
+    let kind = if by_one || is_archive { Kind::Failover } else { kind };
     let passed_over =
         if kind.changes_bans() { BTreeSet::new() } else { charter.enforcers(cluster) };
     let running = |except: Option<MemberId>| {

@@ -31,6 +31,9 @@ pub const VALUES_MAX: usize = 32;
 /// The most bytes of one value.
 pub const VALUE_BYTES_MAX: usize = 4_096;
 
+/// The time that one host's turn may take by default: an agent's limits for `check`, `command` and `verify`.
+const TURN_MS: usize = 30_000 + 60_000 + 120_000;
+
 const READY: &str = "ready";
 const ORDER: &str = "order";
 const TURN: &str = "turn";
@@ -191,12 +194,18 @@ impl Run {
     }
 }
 
-/// Returns the parameters that a text of `kind` must state, as a request without them means them: for
-/// a run, that all its `hosts` must be ready and act together.
-pub(crate) fn default_params(kind: Kind, hosts: usize) -> impl Iterator<Item = Param> {
-    let lines =
-        (kind == Kind::Run).then(|| [format!("{READY} {hosts}"), format!("{ORDER} together")]);
-    lines.into_iter().flatten().filter_map(|line| line.parse().ok())
+/// Returns the defaults of the parameters that a text of `kind` states, given those that were `asked` for.
+/// All `hosts` of a run must be ready, and they act together unless they are given turns.
+pub(crate) fn default_params(kind: Kind, asked: &[Param], hosts: usize) -> Vec<Param> {
+    if kind != Kind::Run {
+        return Vec::new();
+    }
+    let turns = asked.iter().filter(|param| param.key.as_str() == TURN).count();
+    let order = if turns == 0 { "together" } else { "in-turn" };
+    let mut lines = vec![format!("{READY} {hosts}"), format!("{ORDER} {order}")];
+    // The last host claims only after all the others have worked.
+    lines.extend((turns > 1).then(|| format!("{WORK_PARAM} {}", (turns - 1) * TURN_MS)));
+    lines.iter().filter_map(|line| line.parse().ok()).collect()
 }
 
 /// Checks named texts, and writes them as `value` parameters.

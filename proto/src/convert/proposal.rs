@@ -4,8 +4,9 @@ use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::draft::Draft;
-use quorate_attest::id::{ClusterId, Sentence};
+use quorate_attest::id::Sentence;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Param;
 use quorate_attest::run;
@@ -22,14 +23,14 @@ impl From<&Param> for pb::Param {
 }
 
 impl pb::BuildProposalRequest {
-    /// Reads the request. `only_cluster` is meant if it names none.
+    /// Reads the request, which may leave out the only cluster of `charter`.
     ///
     /// # Errors
     /// `MALFORMED`, which names the field.
-    pub fn draft(&self, only_cluster: Option<&ClusterId>) -> Result<Draft, Box<Problem>> {
-        let cluster = match (self.cluster.as_str(), only_cluster) {
-            ("", Some(only)) => only.clone(),
-            ("", None) => return Err(malformed("cluster", "name one of the charter's clusters")),
+    pub fn draft(&self, charter: &Charter) -> Result<Draft, Box<Problem>> {
+        let cluster = match (self.cluster.as_str(), charter.cluster.as_slice()) {
+            ("", [only]) => only.name.clone(),
+            ("", _) => return Err(malformed("cluster", "name one of the charter's clusters")),
             (named, _) => parse("cluster", named)?,
         };
         let mut params = self.params.iter().map(param).collect::<Result<Vec<_>, _>>()?;

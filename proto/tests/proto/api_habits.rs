@@ -1,4 +1,4 @@
-//! The habits of the public API, read from the descriptors (buf STANDARD, AIP-131, AIP-155, AIP-158).
+//! The habits of the public API, read from the descriptors (AIP-131, AIP-155, AIP-158). `buf lint` checks the names.
 
 use std::collections::BTreeSet;
 
@@ -54,26 +54,6 @@ fn there_is_one_service_for_each_noun() {
 }
 
 #[test]
-fn every_method_has_a_request_and_a_response_of_its_own() {
-    for method in methods() {
-        assert_eq!(method.input_type(), format!(".quorate.v1.{}Request", method.name()));
-        assert_eq!(method.output_type(), format!(".quorate.v1.{}Response", method.name()));
-    }
-}
-
-#[test]
-fn every_enum_begins_with_unspecified_and_repeats_its_name_in_its_values() {
-    for values in files().into_iter().flat_map(|file| file.enum_type) {
-        let prefix = screaming(values.name());
-        assert_eq!(values.value[0].number(), 0);
-        assert_eq!(values.value[0].name(), format!("{prefix}_UNSPECIFIED"));
-        for value in &values.value {
-            assert!(value.name().starts_with(&format!("{prefix}_")), "{}", value.name());
-        }
-    }
-}
-
-#[test]
 fn a_list_that_can_be_long_has_pages() {
     for method in methods().iter().filter(|method| method.name().starts_with("List")) {
         let (request, response) = (message(method.input_type()), message(method.output_type()));
@@ -123,15 +103,4 @@ fn every_signed_change_carries_a_request_id() {
             assert!(has(&message(method.output_type()), "applied_index"), "{}", method.name());
         }
     }
-}
-
-fn screaming(camel: &str) -> String {
-    let mut out = String::new();
-    for (at, character) in camel.char_indices() {
-        if at > 0 && character.is_ascii_uppercase() {
-            out.push('_');
-        }
-        out.push(character.to_ascii_uppercase());
-    }
-    out
 }

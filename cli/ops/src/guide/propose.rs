@@ -372,7 +372,7 @@ async fn assess(
         }
     }
     if let Some(run) = Run::of(&proposal).filter(|run| run.turns.len() > 1)
-        && proposal.params(WORK_PARAM).next().is_none()
+        && draft.params.iter().all(|param| param.key.as_str() != WORK_PARAM)
     {
         // The last host claims only after all the others have worked. A silent one counts as the slowest.
         let before_last = u64::try_from(run.turns.len() - 1).unwrap_or(u64::MAX);

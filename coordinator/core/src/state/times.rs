@@ -70,6 +70,14 @@ impl State {
         }
     }
 
+    /// Moves the times after `to` back to it, because a wrong clock stamped them.
+    pub(crate) fn set_times_back(&mut self, to: LogTime) {
+        let Times { claims, pauses } = &mut *self.v2.sections.times;
+        for time in claims.values_mut().chain(pauses.values_mut()) {
+            *time = to.min(*time);
+        }
+    }
+
     fn keeps_times(&self) -> bool {
         self.ledger.as_ref().is_some_and(|ledger| ledger.charter().is_v5())
     }

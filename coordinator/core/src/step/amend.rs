@@ -79,6 +79,7 @@ impl Step<'_> {
         state.v2.former_ages.set_back(state.time.since(to));
         state.time = to;
         state.observations.reset_time(to);
+        state.set_times_back(to);
         state.requests = Requests::default();
         state.v2.preflights.positions.keep(|_, position| position.statement.observed <= to);
     }

@@ -29,7 +29,7 @@ use super::{
     off_runtime,
     watch::HEARTBEAT,
 };
-use crate::storage::catalog::{self, Catalog};
+use crate::storage::catalog::{self, Catalog, NEARBY};
 
 /// The most sent decisions that a watch checks for changes without a leaf.
 pub(crate) const FOLLOWED_MAX: usize = history::TOGETHER_MAX;
@@ -64,9 +64,12 @@ pub(super) async fn run(
         if detail == View::WithProof {
             size = size.min(context.certified_size());
         }
-        let mut due = context.changed_by(next..size).await?;
-        next = next.max(size);
-        for index in followed.keys().copied().chain(running.drain(..)) {
+        let scanned = context.changed_by(next..size).await?;
+        let is_scanned = scanned.is_some();
+        let mut due = scanned.unwrap_or_default();
+        next = if is_scanned { next.max(size) } else { next };
+        let reached = running.extract_if(.., |index| *index < size);
+        for index in followed.keys().copied().chain(reached) {
             due.entry(index).or_insert(next);
         }
         let resume_after = resume_points(due, next);
@@ -107,6 +110,9 @@ pub(super) async fn run(
             }
         }
         sleep(LOOK_EVERY).await;
+        if !is_scanned && !events.is_closed() {
+            continue;
+        }
         tokio::select! {
             changed = applied.changed() => if changed.is_err() { return Ok(()) },
             changed = heads.changed() => if changed.is_err() { return Ok(()) },
@@ -142,15 +148,21 @@ impl Context {
         })
     }
 
-    /// Returns the decisions that these leaves are or change, each with the first such leaf.
-    async fn changed_by(&self, range: Range<u64>) -> Result<Due, Status> {
+    /// Returns the decisions that these leaves are or change, each with the first such leaf. Returns `None`
+    /// if they must be scanned again, because the catalog is still reading the log.
+    async fn changed_by(&self, range: Range<u64>) -> Result<Option<Due>, Status> {
         if range.is_empty() {
-            return Ok(Due::new());
+            return Ok(Some(Due::new()));
         }
         let is_indexed = self.catalog.counts(range.end).await.is_some();
+        // Only the catalog knows the leaves about a decision that lie further behind it.
+        let oldest_known = if is_indexed { 0 } else { range.end.saturating_sub(NEARBY) };
+        let is_complete = |due: &Due| due.range(..oldest_known).next().is_none();
+        if range.start < oldest_known {
+            return Ok(None);
+        }
         let (view, catalog) = (self.view()?, self.catalog.clone());
-        let scanned = off_runtime(move || scan(&view, &catalog, range, is_indexed)).await?;
-        scanned.ok_or_else(|| Status::unavailable("the log cannot be read, or is being indexed"))
+        Ok(off_runtime(move || scan(&view, &catalog, range, is_indexed)).await?.filter(is_complete))
     }
 }
 

@@ -61,10 +61,8 @@ impl Proposals for Context {
         }
         self.handle.current().await.map_err(|error| read_status(&error))?;
         let in_force = verify::in_force(&self.handle)?;
-        let charter = &in_force.charter;
-        let only = charter.cluster.first().filter(|_| charter.cluster.len() == 1);
-        let draft = request.draft(only.map(|line| &line.name)).map_err(|no| *no)?;
-        let proposal = self.build(draft, charter, proposer).await?;
+        let draft = request.draft(&in_force.charter).map_err(|no| *no)?;
+        let proposal = self.build(draft, &in_force.charter, proposer).await?;
         let proposal = Some(show::proposal_text(&proposal, true));
         Ok(Response::new(BuildProposalResponse { proposal }))
     }

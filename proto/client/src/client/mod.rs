@@ -58,7 +58,8 @@ impl Client {
     }
 
     /// Opens a proposal of `action`, without voting on it. A coordinator writes the text, which is opened
-    /// only if it says what `action` asks for. Each call opens another proposal.
+    /// only if it says what `action` asks for. Each call by an operator opens another proposal; an agent
+    /// gets an equal one that is open already.
     ///
     /// # Errors
     /// A refusal, or [`ErrorKind::Unverified`] if the coordinator wrote something else. After
@@ -66,20 +67,37 @@ impl Client {
     pub async fn propose(&self, action: &Action) -> Result<Proposal, Error> {
         let built = self.calls.build_proposal(action.request.clone()).await?;
         let built = built.proposal.unwrap_or_default();
-        self.read_own(action, &built)?;
+        self.check_built(action, &self.voter.read(&built)?.statement).await?;
         let request = pb::OpenProposalRequest { text: built.text, ..Default::default() };
-        let opened = self.calls.open_proposal(request).await?;
-        self.read_own(action, &opened.proposal.unwrap_or_default())
+        let opened = self.calls.open_proposal(request).await?.proposal.unwrap_or_default();
+        if opened.id != built.id && self.identity.role() != Role::Agent {
+            return Err(unverified(format!(
+                "a coordinator opened another proposal than {}",
+                built.id
+            )));
+        }
+        self.voter.read(&opened)
     }
 
-    /// Parses a proposal that a coordinator has sent for `action`.
-    fn read_own(&self, action: &Action, shown: &pb::Proposal) -> Result<Proposal, Error> {
-        let proposal = self.voter.read(shown)?;
-        let asked = action.request.draft(Some(&proposal.statement.cluster));
+    /// Refuses a text that is not what `action` asks for.
+    async fn check_built(&self, action: &Action, built: &Statement) -> Result<(), Error> {
+        let (epoch, view) = (built.epoch.get(), View::Full.into());
+        let request = pb::GetCharterRequest { epoch, view, ..Default::default() };
+        let note = self.calls.get_charter(request).await?.charter.unwrap_or_default().note;
+        let charter = Signed::<Charter>::parse(&note).map_err(|why| {
+            Error::caused(ErrorKind::Unverified, "a coordinator sent an invalid charter", &why)
+        })?;
+        let asked = action.request.draft(&charter.statement);
         let asked = asked.map_err(|why| unverified(format!("a coordinator accepted {why}")))?;
-        match asked.differs_from(&proposal.statement) {
+        let proposer = (built.proposer != self.voter.name).then_some("proposer");
+        match proposer.or_else(|| asked.differs_from(built, &charter.statement)) {
+            Some("executors") => Err(unverified(
+                "a coordinator chose other executors than expected, as it does if a member is dead; \
+                 name them with `Action::executor`"
+                    .to_owned(),
+            )),
             Some(field) => Err(unverified(format!("a coordinator changed the proposal's {field}"))),
-            None => Ok(proposal),
+            None => Ok(()),
         }
     }
 
