@@ -45,7 +45,7 @@ impl MemberReader for Ledger {
             tokio::join!(self.has_quorum(&own, rest), self.shortfall(&own, rest));
         let gap = short.vault.and_then(|vault| {
             let detail = format!(
-                "it lacks {} blocks and their keys, the first in vault {vault}, because it caught up from a snapshot",
+                "it lacks up to {} blocks and their keys, the first in vault {vault}, because it caught up from a snapshot",
                 short.lacking
             );
             Trouble::new("lacks-blocks", detail, REPLACE)

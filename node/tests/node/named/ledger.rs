@@ -64,7 +64,7 @@ pub(crate) struct World {
     pub(crate) stale: BTreeSet<(u64, Key)>,
     /// The replicas that have lost their earlier blocks in a start.
     pub(crate) emptied: BTreeSet<(u64, Key)>,
-    /// The blocks that a snapshot has left out, by node, vault and height.
+    /// The heights without a block, as after a snapshot or inside a batch, by node, vault and height.
     pub(crate) skipped: BTreeSet<(u64, Key, u64)>,
     /// The nodes that pass `GetBlockRange` to their leader.
     pub(crate) forwards: BTreeSet<u64>,

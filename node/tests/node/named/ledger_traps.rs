@@ -481,15 +481,35 @@ async fn a_follower_that_a_snapshot_has_left_without_blocks_does_not_participate
     let found = reading_when(&site, "the gap is found", |it| it.position == Some(7)).await;
     assert_eq!(found.participating, Some(false));
     let trouble = found.trouble.expect("a trouble");
-    assert!(trouble.detail.contains("lacks 3 blocks") && trouble.detail.contains("1/11"));
+    assert!(trouble.detail.contains("lacks up to 3 blocks") && trouble.detail.contains("1/11"));
 
     // A declaration makes it the only voter, and gives them up.
     let mut world = site.world.lock().await;
     world.leader = 1;
     world.members.insert(1, [(1, true)].into());
+    world.tips.retain(|id, _| *id == 1);
     drop(world);
     let sound = reading_when(&site, "they are given up", |it| it.position == Some(10)).await;
     assert_eq!((sound.participating, sound.trouble), (Some(true), None));
+}
+
+#[tokio::test]
+async fn heights_at_which_no_node_has_a_block_are_no_gap() {
+    let batched = (1..=3).flat_map(|id| (1..=4).map(move |height| (id, (1, 11), height)));
+    let site = site(|world| {
+        world.version = Version::A2;
+        world.skipped.extend(batched);
+    })
+    .await;
+    assert_stays_sound(&site).await;
+}
+
+async fn assert_stays_sound(site: &Site) {
+    for _ in 0..5 {
+        let reading = reading_when(site, "it is read", |it| it.position.is_some()).await;
+        assert_eq!((reading.position, reading.trouble), (Some(10), None));
+        tokio::time::sleep(Duration::from_millis(150)).await;
+    }
 }
 
 #[tokio::test]
@@ -500,9 +520,5 @@ async fn a_sound_follower_is_not_blamed_for_the_gap_of_the_leader_that_answers_f
         world.forwards.insert(1);
     })
     .await;
-    for _ in 0..5 {
-        let reading = reading_when(&site, "it is read", |it| it.position.is_some()).await;
-        assert_eq!((reading.position, reading.trouble), (Some(10), None));
-        tokio::time::sleep(Duration::from_millis(150)).await;
-    }
+    assert_stays_sound(&site).await;
 }

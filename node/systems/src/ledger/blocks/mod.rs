@@ -3,10 +3,13 @@
 //! A node of version A2 that has fallen far behind is sent a snapshot. That has the heights, but neither the blocks
 //! nor their keys, and nothing else shows it. So the agent reads each new block, beside its readings.
 //!
+//! * A batch of writes raises the height by their number, and is one block. So a sound node has no block at many
+//!   heights either, and only a comparison with the other nodes shows a gap.
+//! * A majority has had each entry in its log. If a majority shows no more than this node, nothing is lacking, or a
+//!   declaration has given it up.
 //! * A node that lags passes the call to its leader. Each block names the node that has applied it, so an answer is the
-//!   node's own if it has such a block, if the node follows nobody, or if the leader's is longer.
-//! * A block is stored a moment after its height has risen, so it is lacking only if two answers leave it out.
-//! * A gap is a fault only if another node has those blocks. Otherwise a vote has given them up.
+//!   node's own if it has such a block, if the node follows nobody, or if the leader's is longer. Other answers may be
+//!   the leader's too, so an agreement counts only when it is repeated.
 
 mod record;
 
@@ -16,11 +19,12 @@ use std::time::Duration;
 
 use quorate_member::host::join::join_all;
 use quorate_platform::blocking;
+use quorate_proto::foreign::ledger::ClusterMemberRole;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use self::record::{FILE, Holder, Origin, Record, Shortfall, Stretch};
-use super::cluster::NodeStatus;
+use self::record::{FILE, Origin, Record, Shortfall, Stretch};
+use super::cluster::{Node, NodeStatus};
 use super::version::Version;
 use super::{ASK, Ledger};
 
@@ -28,9 +32,6 @@ use super::{ASK, Ledger};
 const PAUSE: Duration = Duration::from_millis(100);
 /// The number of doublings, which leads to about a day.
 const DOUBLINGS_MAX: u32 = 20;
-/// The whole answers that close a stretch of the first look, although each may be the leader's. A node that began on a
-/// copy has only other nodes' blocks up to there.
-const ANSWERS_ENOUGH: u32 = 10;
 /// The least time between two writes of the record.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
 
@@ -58,7 +59,7 @@ impl Blocks {
         let mut record = self.record.borrow().clone();
         // These are not stored, and must not count as a change.
         for stretch in &mut record.open {
-            (stretch.tries, stretch.whole_answers, stretch.due) = (0, 0, None);
+            (stretch.tries, stretch.agreements, stretch.due) = (0, 0, None);
         }
         let written = blocking::run(move || FILE.inside(&data_dir).write_if_changed(&record)).await;
         if let Ok(Err(why)) = written {
@@ -100,24 +101,23 @@ impl Ledger {
         let Some(mut stretch) = next.filter(|it| it.due <= Some(Instant::now())) else {
             return false;
         };
-        let is_whole = Box::pin(self.look_at(id, &mut stretch)).await;
+        let is_settled = Box::pin(self.look_at(id, &mut stretch)).await;
         stretch.due = Some(Instant::now() + PAUSE * (1 << stretch.tries.min(DOUBLINGS_MAX)));
         stretch.tries = stretch.tries.saturating_add(1);
         record.send_modify(|record| {
             let is_same = |it: &Stretch| (it.vault, it.first) == (stretch.vault, stretch.first);
             if let Some(at) = record.open.iter().position(is_same).filter(|_| record.node == id) {
                 record.open.remove(at);
-                record.open.extend((is_whole != Some(true)).then_some(stretch));
+                record.open.extend((is_settled != Some(true)).then_some(stretch));
             }
         });
-        is_whole.is_some()
+        is_settled.is_some()
     }
 
-    /// Updates `stretch` of the own node `id`, and returns whether it was seen whole; `None` without an answer.
+    /// Updates `stretch` of the own node `id`, and returns whether it is settled; `None` without an answer.
     async fn look_at(&self, id: u64, stretch: &mut Stretch) -> Option<bool> {
         let own = &self.node(&self.member)?.client;
-        let (vault, heights) = (stretch.vault, (stretch.first, stretch.last));
-        let headers = own.headers(vault, heights, ASK).await.ok()?;
+        let headers = own.headers(stretch.vault, (stretch.first, stretch.last), ASK).await.ok()?;
         let absent = stretch.count().saturating_sub(headers.len() as u64);
         let mut appliers = headers.iter().flat_map(|header| &header.leader_id);
         let has_own_block = appliers.any(|applier| applier.id == id.to_string());
@@ -125,35 +125,46 @@ impl Ledger {
             return Some(true);
         }
         let cluster = own.cluster(ASK).await.ok()?;
-        let (leader, members) = (cluster.leader_id, cluster.members.len());
-        let is_own = has_own_block || [0, id].contains(&leader);
-        if absent == 0 {
-            stretch.whole_answers += 1;
-            let may_be_copied = stretch.origin == Origin::FirstLook && stretch.absent == 0;
-            return Some(is_own || may_be_copied && stretch.whole_answers >= ANSWERS_ENOUGH);
-        }
         let others = self.nodes.iter().filter(|node| node.member != self.member);
-        let answers = join_all(others.map(|node| async move {
-            let both =
-                tokio::try_join!(node.client.node(ASK), node.client.headers(vault, heights, ASK));
-            both.ok().map(|(node, theirs)| (node.node_id, theirs.len()))
-        }));
-        let answers = Vec::from_iter(answers.await.into_iter().flatten());
-        let has_more = |answer: &(u64, usize)| answer.1 > headers.len();
-        let leader_has_more = answers.iter().find(|(of, _)| *of == leader).map(has_more);
-        let is_own = is_own || leader_has_more == Some(true);
-        let is_held = answers.iter().any(has_more);
-        // A silent member may be the one that has them.
-        let is_everyone = answers.len() + 1 >= members;
-        stretch.holder = match stretch.holder {
-            _ if is_held && is_own && stretch.absent > 0 => Holder::Other,
-            Holder::None if is_held => Holder::Unknown,
-            Holder::Unknown if !is_held && is_everyone && leader_has_more.is_some() => Holder::None,
-            unchanged @ (Holder::Unknown | Holder::Other | Holder::None) => unchanged,
-        };
+        let answers = join_all(others.map(|node| blocks_of(node, *stretch))).await;
+        let (longer, equal): (Vec<_>, Vec<_>) =
+            answers.into_iter().flatten().partition(|(_, blocks)| *blocks > headers.len());
+        let is_own = has_own_block
+            || [0, id].contains(&cluster.leader_id)
+            || longer.iter().any(|(of, _)| *of == cluster.leader_id);
         if is_own {
             stretch.absent = absent;
+            stretch.is_held_elsewhere |= !longer.is_empty();
         }
-        Some(false)
+        let voter = i32::from(ClusterMemberRole::Voter);
+        let voters = cluster.members.iter().filter(|it| it.role == voter).map(|it| it.node_id);
+        let agreeing =
+            voters.clone().filter(|it| *it == id || equal.iter().any(|(of, _)| of == it));
+        let is_agreed = longer.is_empty() && agreeing.count() * 2 > voters.count();
+        stretch.agreements = if is_agreed { stretch.agreements + 1 } else { 0 };
+        let needed = match (stretch.origin, is_own) {
+            _ if is_own && absent == 0 => 0,
+            (Origin::Log, true) => 1,
+            (Origin::Log, false) | (Origin::FirstLook | Origin::Jump, true) => 3,
+            // A node that began on a copy has only other nodes' blocks up to there.
+            (Origin::FirstLook, false) => 10,
+            (Origin::Jump, false) => u32::MAX,
+        };
+        Some(stretch.agreements >= needed)
     }
+}
+
+/// Returns the id of `node` and the number of its blocks in `stretch`, if it has reached that height.
+async fn blocks_of(
+    node: &Node,
+    Stretch { vault, first, last, .. }: Stretch,
+) -> Option<(u64, usize)> {
+    let client = &node.client;
+    let asked = tokio::try_join!(
+        client.node(ASK),
+        client.own_height(vault, ASK),
+        client.headers(vault, (first, last), ASK)
+    );
+    let (info, height, headers) = asked.ok()?;
+    (height >= last).then_some((info.node_id, headers.len()))
 }

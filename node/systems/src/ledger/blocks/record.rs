@@ -27,7 +27,7 @@ pub(super) struct Record {
     log: Option<u64>,
     /// The height up to which each vault's blocks were seen or are open.
     heights: Vec<(Vault, u64)>,
-    /// The stretches that were not seen whole.
+    /// The stretches that are not settled.
     pub(super) open: Vec<Stretch>,
 }
 
@@ -38,13 +38,15 @@ pub(super) struct Stretch {
     pub(super) first: u64,
     pub(super) last: u64,
     pub(super) origin: Origin,
-    /// The number of them that the node's newest answer has left out.
+    /// The number of these heights at which no block was seen on the node.
     pub(super) absent: u64,
-    pub(super) holder: Holder,
+    /// Whether another node was seen to have more blocks.
+    pub(super) is_held_elsewhere: bool,
     #[serde(skip)]
     pub(super) tries: u32,
+    /// The comparisons in a row in which a majority had no more blocks.
     #[serde(skip)]
-    pub(super) whole_answers: u32,
+    pub(super) agreements: u32,
     /// The earliest time of the next try.
     #[serde(skip)]
     pub(super) due: Option<Instant>,
@@ -62,40 +64,20 @@ pub(super) enum Origin {
     Jump,
 }
 
-/// The place of the blocks that the node lacks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Holder {
-    Unknown,
-    /// Another node was seen to have them. That ends when the node becomes the only voter.
-    Other,
-    /// The cluster goes on without them.
-    None,
-}
-
-/// The blocks that the node's heights count, and that it may not have.
+/// The heights whose writes the node may not have. Both numbers can be too high, because a block may cover several.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in super::super) struct Shortfall {
-    /// Those that it lacks, and that another node had.
+    /// Those in stretches of which another node had more.
     pub(in super::super) lacking: u64,
     /// The first vault that lacks any.
     pub(in super::super) vault: Option<Vault>,
-    /// Those that a declaration of this survivor may give up: all that it lacks, and the unread ones that a
-    /// snapshot may have left out.
+    /// The same, with those that a snapshot may have left out and that were not compared yet.
     pub(in super::super) at_risk: u64,
 }
 
 impl Stretch {
     pub(super) const fn count(&self) -> u64 {
         self.last.saturating_sub(self.first).saturating_add(1)
-    }
-
-    fn at_risk(&self) -> u64 {
-        match (self.holder, self.absent) {
-            (Holder::None, _) => 0,
-            (Holder::Unknown | Holder::Other, 0) if self.origin != Origin::Log => self.count(),
-            (Holder::Unknown | Holder::Other, absent) => absent,
-        }
     }
 }
 
@@ -129,10 +111,10 @@ impl Record {
                     first,
                     last,
                     origin,
-                    absent: 0,
-                    holder: Holder::Unknown,
+                    absent: last - height,
+                    is_held_elsewhere: false,
                     tries: 0,
-                    whole_answers: 0,
+                    agreements: 0,
                     due: None,
                 });
                 height = last;
@@ -140,17 +122,16 @@ impl Record {
         }
         self.heights = own.tips.iter().map(|(vault, tip)| (*vault, tip.height)).collect();
         self.log = own.log;
-        if own.voters().len() == 1 && own.leader == own.id {
-            self.open.retain(|stretch| stretch.absent == 0);
-        }
     }
 
     pub(super) fn shortfall(&self) -> Shortfall {
-        let mut gaps = self.open.iter().filter(|stretch| stretch.holder == Holder::Other);
+        let mut gaps = self.open.iter().filter(|stretch| stretch.is_held_elsewhere);
+        let at_risk =
+            self.open.iter().filter(|it| it.is_held_elsewhere || it.origin != Origin::Log);
         Shortfall {
             lacking: gaps.clone().map(|stretch| stretch.absent).sum(),
             vault: gaps.next().map(|stretch| stretch.vault),
-            at_risk: self.open.iter().map(Stretch::at_risk).sum(),
+            at_risk: at_risk.map(|stretch| stretch.absent).sum(),
         }
     }
 }

@@ -125,7 +125,7 @@ impl StartAlone for Recoverable {
             preflight.warnings.extend((at_risk > 0).then(|| {
                 format!(
                     "{at_risk} of its blocks count as lost: it lacks them after a snapshot, or may \
-                     lack them and shows no block without a leader."
+                     lack them and could not be compared with the other nodes."
                 )
             }));
             preflight.warnings.extend(declaration.losses(own));
