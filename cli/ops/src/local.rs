@@ -4,6 +4,7 @@
 //!   or store is created again: a daemon that lost its store could otherwise sign or act twice.
 //! * The file authorises nothing. It sets the actions, which are each host's own settings. After the
 //!   founding it changes nothing that the charter lists, because only the voters amend that.
+//! * No agent is stopped while its host has a decision to carry out, because that would end the script.
 //! * Every step can be interrupted and repeated, and one command at a time works on a directory.
 
 mod actions;
@@ -20,6 +21,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_platform::identity::Role;
 use quorate_platform::wait::Wait;
 use quorate_platform::{pace, proc};
+use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, GetStatusRequest, MemberStatus};
 use serde::Serialize;
 
@@ -52,6 +54,8 @@ pub struct Changes {
     pub configured: Vec<String>,
     /// The daemons that were started now.
     pub started: Vec<String>,
+    /// The agents that were stopped now, because the file no longer has their hosts.
+    pub stopped: Vec<String>,
 }
 
 impl Local {
@@ -86,12 +90,12 @@ impl Local {
     }
 
     /// Founds the deployment unless it exists, gives each host its actions, starts the daemons that do
-    /// not run, and waits until a decision can be made and carried out.
+    /// not run, and waits until a decision can be made and carried out. `say` explains a longer wait.
     ///
     /// # Errors
     /// The file contradicts the founded deployment, an action is invalid, or a daemon does not start.
     /// The other daemons go on running.
-    pub async fn up(&self, file: &DeploymentFile) -> Result<Changes, Failure> {
+    pub async fn up(&self, file: &DeploymentFile, say: &dyn Fn(&str)) -> Result<Changes, Failure> {
         let (state, daemons) = (self.state(), self.daemons_of(file));
         actions::check_programs(file, &self.directory)?;
         // A link that leads nowhere may be a volume that is not mounted.
@@ -100,21 +104,32 @@ impl Local {
             found::found(file, &state, &daemons)?;
         }
         let charter = files::read_charter(&state.join("charter.leaf"))?;
-        let mut options = Options::new(LOOK_WITHIN);
-        options.client_config = Some(state.join(CLIENT_CONFIG));
-        let session = Session::open(&options)?;
+        let session = self.session()?;
         found::check_unchanged(file, &charter, &session.context)?;
+        // The agents of a copy would reach the original's coordinators, with the same keys.
+        found::check_ports(file, &daemons).map_err(|failure| {
+            failure.help(
+                "stop that process; if it is a copy of this deployment, run `quorate down` there",
+            )
+        })?;
 
         let mut pending = Vec::new();
         for host in file.hosts() {
             pending.extend(actions::Update::due(file, host, agent(&state, host))?);
         }
         for update in &pending {
-            update.apply().await?;
+            self.stop(&update.agent, say).await?;
+            update.apply()?;
+        }
+        let mut stopped = Vec::new();
+        for daemon in daemons_in(&state).iter().filter(|it| it.role == Role::Agent) {
+            if !daemons.contains(daemon) && self.stop(daemon, say).await? {
+                stopped.push(daemon.name());
+            }
         }
         let began = clock::now()?;
-        let stopped = daemons.iter().filter(|daemon| daemon.process().is_none());
-        let mut started: Vec<Started> = stopped.map(Daemon::start).collect::<Result<_, _>>()?;
+        let due = daemons.iter().filter(|daemon| daemon.process().is_none());
+        let mut started: Vec<Started> = due.map(Daemon::start).collect::<Result<_, _>>()?;
         let wait = Wait::at_most(pace::stretch(READY_WITHIN), POLL);
         loop {
             let readiness = Box::pin(self.readiness(&session, file, &started, began)).await;
@@ -128,7 +143,43 @@ impl Local {
             founded,
             configured: pending.iter().map(|update| update.host.to_string()).collect(),
             started: started.iter().map(|one| one.daemon.name()).collect(),
+            stopped,
         })
+    }
+
+    /// Connects as the first voter.
+    fn session(&self) -> Result<Session, Failure> {
+        let mut options = Options::new(LOOK_WITHIN);
+        options.client_config = Some(self.state().join(CLIENT_CONFIG));
+        Session::open(&options)
+    }
+
+    /// Stops `daemon` once it has no decision to carry out. Returns whether it ran.
+    async fn stop(&self, daemon: &Daemon, say: &dyn Fn(&str)) -> Result<bool, Failure> {
+        if daemon.role == Role::Agent
+            && let Ok(session) = self.session()
+        {
+            let mut has_said = false;
+            while daemon.process().is_some() && Box::pin(self.is_awaited(&session, daemon)).await {
+                if !std::mem::replace(&mut has_said, true) {
+                    let name = daemon.name();
+                    say(&format!(
+                        "waiting until {name} has ended its action; see `quorate status`"
+                    ));
+                }
+                tokio::time::sleep(POLL * 4).await;
+            }
+        }
+        daemon.stop().await
+    }
+
+    /// Returns whether a decision that is not stuck awaits the report of the agent `daemon`.
+    async fn is_awaited(&self, session: &Session, daemon: &Daemon) -> bool {
+        let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
+        let Ok(status) = session.client.get_status(request).await else { return false };
+        let actions = status.clusters.iter().filter_map(|it| it.action.as_ref());
+        let mut awaited = actions.filter(|it| !it.stuck).flat_map(|it| &it.awaited);
+        awaited.any(|name| last(name).parse().is_ok_and(|it| agent(&self.state(), &it) == *daemon))
     }
 
     /// Fails with what is still missing for a decision.
@@ -141,7 +192,7 @@ impl Local {
     ) -> Result<(), String> {
         let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
         let status = session.client.get_status(request).await.map_err(|why| why.to_string())?;
-        if status.head.is_none() {
+        if status.head.is_none() || status.clusters.is_empty() {
             return Err("the coordinators have certified nothing yet".to_owned());
         }
         for id in 1..=u64::from(file.coordinators) {
@@ -153,11 +204,11 @@ impl Local {
             let is_new = started.iter().any(|one| one.daemon == agent(&self.state(), host));
             let checks_in = |it: &MemberStatus| {
                 let heard = it.agent_heard.and_then(|time| LogTime::try_from(time).ok());
-                it.member == host.as_str()
-                    && it.agent_state() == AgentState::Live
-                    && (!is_new || heard >= Some(began))
+                it.agent_state() == AgentState::Live && (!is_new || heard >= Some(began))
             };
-            if !status.clusters.iter().flat_map(|it| &it.members).any(checks_in) {
+            // The voters may have removed it from the charter.
+            let listed = status.clusters.iter().flat_map(|it| &it.members);
+            if !listed.filter(|it| it.member == host.as_str()).all(checks_in) {
                 return Err(format!("the host {host} has not checked in"));
             }
         }
@@ -168,7 +219,7 @@ impl Local {
     ///
     /// # Errors
     /// There is no deployment here, or a daemon does not end.
-    pub async fn down(&self) -> Result<Vec<String>, Failure> {
+    pub async fn down(&self, say: &dyn Fn(&str)) -> Result<Vec<String>, Failure> {
         let mut daemons = daemons_in(&self.state());
         // The file names daemons whose folders were deleted, but a mistake in it must not prevent a stop.
         match self.file() {
@@ -179,7 +230,7 @@ impl Local {
         let mut stopped = Vec::new();
         // The agents go first, so that they can still report.
         for daemon in daemons.iter().rev() {
-            if daemon.stop().await? {
+            if self.stop(daemon, say).await? {
                 stopped.insert(0, daemon.name());
             }
         }

@@ -167,13 +167,13 @@ fn file_of(options: &Options) -> Option<(PathBuf, bool)> {
     Some((home.join("quorate").join(CLIENT_CONFIG), false))
 }
 
-/// Returns the client's file that `quorate up` has written in the working directory. Whatever the user
-/// has configured comes first, and a folder that others could have written does not count.
+/// Returns the client's file that `quorate up` has written in the working directory. It comes before
+/// the default file, so that a trial's commands do not reach a real deployment. A folder that others could
+/// have written does not count.
 fn file_here(options: &Options) -> Option<PathBuf> {
-    let is_configured = !options.endpoints.is_empty()
-        || file_of(options).is_some_and(|(path, is_asked)| is_asked || path.exists());
+    let is_chosen = !options.endpoints.is_empty() || options.client_config.is_some();
     let folder = Path::new(LOCAL_STATE);
-    let found = folder.metadata().ok().filter(|_| !is_configured)?;
+    let found = folder.metadata().ok().filter(|_| !is_chosen && Path::new(LOCAL_FILE).is_file())?;
     let is_own = found.uid() == rustix::process::geteuid().as_raw() && found.mode() & 0o077 == 0;
     Some(folder.join(CLIENT_CONFIG)).filter(|path| is_own && path.is_file())
 }

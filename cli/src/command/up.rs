@@ -37,7 +37,7 @@ Examples:
   quorate down
   quorate down ./trial
 
-It keeps the keys and the log, so `quorate up` goes on with them.")]
+It waits for a running action. It keeps the keys and the log, so `quorate up` goes on with them.")]
 pub(crate) struct DownArgs {
     /// The directory with quorate.toml
     #[arg(default_value = ".")]
@@ -92,11 +92,14 @@ struct UpView {
 
 impl View for UpView {
     fn draw(&self, paper: &mut Paper) {
-        let Changes { founded, started, .. } = &self.changes;
+        let Changes { founded, started, stopped, .. } = &self.changes;
         let headline = if *founded {
             "✔ founded and started".to_owned()
         } else if self.changed {
-            format!("✔ started {}", started.join(", "))
+            let parts = [("started", started), ("stopped", stopped)].into_iter();
+            let parts = parts.filter(|(_, names)| !names.is_empty());
+            let parts = parts.map(|(verb, names)| format!("{verb} {}", names.join(", ")));
+            format!("✔ {}", Vec::from_iter(parts).join("; "))
         } else {
             "✔ running; nothing has changed".to_owned()
         };
@@ -126,10 +129,10 @@ impl View for DownView {
 pub(crate) async fn up(args: UpArgs, env: &Env) -> CommandResult {
     let local = Local::open(&args.dir).await?;
     let file = local.file()?;
-    let changes = Box::pin(local.up(&file)).await?;
+    let changes = Box::pin(local.up(&file, &|words| env.printer.explain(words))).await?;
     let (described, state) = (Described::of(&file), local.state());
     let next_steps = next_steps(&args.dir, &state, &described, env);
-    let changed = changes.founded || !changes.started.is_empty();
+    let changed = changes.founded || !changes.started.is_empty() || !changes.stopped.is_empty();
     env.succeed(&UpView { changed, changes, described, state, next_steps })
 }
 
@@ -158,7 +161,8 @@ fn next_steps(directory: &Path, state: &Path, described: &Described, env: &Env) 
 }
 
 pub(crate) async fn down(args: DownArgs, env: &Env) -> CommandResult {
-    let stopped = Local::open(&args.dir).await?.down().await?;
+    let local = Local::open(&args.dir).await?;
+    let stopped = Box::pin(local.down(&|words| env.printer.explain(words))).await?;
     env.succeed(&DownView { changed: !stopped.is_empty(), stopped })
 }
 

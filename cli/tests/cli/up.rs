@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use quorate_harness::process::write_executable;
-use quorate_harness::{load, ports};
+use quorate_harness::{load, poll, ports};
 use serde_json::{Value, json};
 
 use crate::support::site::edit;
@@ -101,6 +105,7 @@ fn up_changes_only_what_differs_and_keeps_every_key_and_the_log() {
     edit(&file, "'('", "'[0-9]'");
     assert_eq!(trial.json("up")["started"], json!(["agent-local"]));
     trial.decide("bye n=6");
+    assert_eq!(trial.json("doctor")["verdict"], "degraded", "only the one machine is a risk");
 
     let moved = trial.directory.with_file_name("moved");
     fs::rename(&trial.directory, &moved).expect("renamed");
@@ -171,8 +176,44 @@ fn a_founded_deployment_refuses_a_file_that_contradicts_its_charter() {
         edit(&file, wrong, right);
     }
     assert_eq!(trial.json("up")["changed"], false);
+
+    let copy = trial.directory.with_file_name("copy");
+    let copied = Command::new("cp").arg("-a").arg(&trial.directory).arg(&copy).status();
+    assert!(copied.expect("cp runs").success());
+    assert_says(&trial.run("up ../copy").refused(1, "PORT_BUSY"), "help", "quorate down");
+    assert_eq!(trial.json("down ../copy")["changed"], false);
+
     fs::write(&file, "broken").expect("written");
     assert_eq!(trial.json("down")["changed"], true);
+}
+
+#[test]
+fn up_and_down_let_a_running_script_finish_also_behind_a_link() {
+    load::wait_for_room();
+    let trial = Trial::new();
+    trial.json("up");
+    trial.json("down");
+    let volume = trial.directory.with_file_name("state");
+    fs::rename(trial.path(".quorate"), &volume).expect("renamed");
+    symlink(&volume, trial.path(".quorate")).expect("a link");
+    let script = "#!/bin/sh\ntouch begun\nuntil rm go; do sleep 0.1; done\necho ended >>ran\n";
+    write_executable(&trial.path("hello.sh"), script);
+    trial.json("up");
+
+    edit(&trial.path("quorate.toml"), "hello.sh\"", "hello.sh\", \"changed\"");
+    for verb in ["up", "down"] {
+        trial.run("run hello --confirm --no-wait").good();
+        trial.run("run hello --confirm --no-wait --context ben").good();
+        poll(Duration::from_secs(60), || fs::remove_file(trial.path("begun")).ok()).expect("begun");
+        let mut command = command();
+        command.arg(verb).current_dir(&trial.directory).stdout(Stdio::null());
+        let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
+        let mut said = BufReader::new(child.stderr.take().expect("a pipe")).lines();
+        let waits = said.any(|line| line.is_ok_and(|it| it.contains("waiting until agent-local")));
+        fs::write(trial.path("go"), "").expect("written");
+        assert!(child.wait().expect("it ends").success() && waits, "{verb}");
+    }
+    assert_eq!(fs::read_to_string(trial.path("ran")).expect("it ran"), "ended\nended\n");
 }
 
 #[test]

@@ -49,7 +49,8 @@ pub(super) async fn checks(
                    versions answer";
         checks.push(HostCheck::warning("upgrade", fact, fix));
     }
-    if config.automation == Automation::Off {
+    let guards_nothing = charter.cluster(&config.cluster).is_some_and(|line| line.guards_nothing());
+    if config.automation == Automation::Off && !guards_nothing {
         checks.push(HostCheck::warning(
             "automation",
             "this agent opens no proposal by itself",

@@ -97,6 +97,10 @@ async fn inspect(
         let check = HostCheck::unknown("files", why.to_string(), "read the agent's log");
         Inspection::of_this_host(vec![check])
     });
+    if charter.cluster(&config.cluster).is_some_and(|line| line.guards_nothing()) {
+        inspection.checks.extend(Box::pin(hindrances::checks(config, charter, adapters)).await);
+        return inspection;
+    }
     inspection.checks.extend(Box::pin(member::inspect(config, adapters)).await);
     if let Some(backups) = adapters.backups() {
         inspection.checks.push(super::backups::check(backups).await);

@@ -9,6 +9,10 @@ pub(crate) const PERIOD_MS: u64 = 600_000;
 /// Each started group of this many clusters adds the default once.
 const CLUSTERS: usize = 10;
 
+/// The budget of hosts that only run actions, for which people vote each time.
+pub(crate) const FOR_RUNS: BudgetLimit =
+    BudgetLimit { burst: 60, period: Span::from_millis(10_000), cooldown: Span::ZERO };
+
 fn default_for(clusters: usize) -> BudgetLimit {
     let times = u16::try_from(clusters.div_ceil(CLUSTERS)).unwrap_or(u16::MAX).max(1);
     let period = Span::from_millis(PERIOD_MS / u64::from(times));
@@ -17,11 +21,15 @@ fn default_for(clusters: usize) -> BudgetLimit {
 
 /// Adapts the global budget of a draft that had `before` clusters to those that it has now.
 ///
-/// A budget that operators have changed stays.
+/// A budget that operators have changed stays. The budget for runs ends with the first guarded cluster, whose
+/// automation it would not restrain.
 pub fn scale_global_budget(draft: &mut Charter, before: usize) {
     let (old, new) = (default_for(before), default_for(draft.cluster.len()));
+    let guards = draft.cluster.iter().any(|line| !line.guards_nothing());
     for line in &mut draft.budget {
-        if line.limited == Limited::Global && line.limit == old {
+        if line.limited == Limited::Global
+            && (line.limit == old || guards && line.limit == FOR_RUNS)
+        {
             line.limit = new;
         }
     }

@@ -10,7 +10,6 @@ use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::{Class, Kind};
-use quorate_attest::run;
 use quorate_node::playbook::{Playbook, Step};
 
 use crate::files::playbook;
@@ -75,7 +74,7 @@ pub(crate) fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk>
 
 /// Returns the clusters that have a system to recover, unlike hosts that only run actions.
 pub(crate) fn guarded(charter: &Charter) -> impl Iterator<Item = &ClusterLine> {
-    charter.cluster.iter().filter(|line| line.adapter.as_str() != run::ADAPTER)
+    charter.cluster.iter().filter(|line| !line.guards_nothing())
 }
 
 /// Returns the risk of a line that gives a member a role and has no effect.

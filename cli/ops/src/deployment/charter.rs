@@ -191,15 +191,15 @@ pub(crate) fn first(
 }
 
 /// Adds the settings of hosts that only run actions. People vote for each run, so no automation needs
-/// restraining, and a repeated action is no retry. A guarded cluster that joins later keeps the usual
-/// budgets of its own.
+/// restraining, and a repeated action is no retry. A guarded cluster that joins later has the usual
+/// budgets, and brings the global one back.
 fn allow_frequent_runs(charter: &mut Charter, cluster: &ClusterId) -> Result<(), IdError> {
     let scope = Scope::Cluster(cluster.clone());
     let (rule, value) = ("retry-cap".parse()?, "1000/1000/1000".parse()?);
     charter.rule.retain(|line| line.rule.as_str() != "min-healthy");
     charter.rule.push(RuleLine { scope: scope.clone(), rule, value });
     charter.rule.sort_by_cached_key(ToString::to_string);
-    let limit = BudgetLimit { burst: 60, period: span(10_000), cooldown: Span::ZERO };
+    let limit = fleet::FOR_RUNS;
     charter.budget.retain(|line| line.limited != Limited::Global);
     charter.budget.extend([
         BudgetLine { scope: Scope::All, limited: Limited::Global, limit },
@@ -399,6 +399,21 @@ mod tests {
         assert_eq!(charter.rule(&cluster, "ban-cap").unwrap().as_str(), "f");
         assert_eq!(charter.rule(&cluster, "min-healthy"), None);
         assert_eq!(quorate_core::check_numbers(&charter), Ok(()));
+    }
+
+    #[test]
+    fn a_guarded_cluster_ends_the_global_budget_for_runs() {
+        let mut charter = with_sentries();
+        let guarded = charter.cluster[0].clone();
+        charter.cluster[0].adapter = quorate_attest::run::ADAPTER.parse().unwrap();
+        allow_frequent_runs(&mut charter, &guarded.name).unwrap();
+        let global_burst = |charter: &mut Charter| {
+            amendment::scale_global_budget(charter, 1);
+            charter.budget.iter().find(|line| line.limited == Limited::Global).unwrap().limit.burst
+        };
+        assert_eq!(global_burst(&mut charter), fleet::FOR_RUNS.burst);
+        charter.cluster.push(ClusterLine { name: "kv".parse().unwrap(), ..guarded });
+        assert_eq!(global_burst(&mut charter), fleet::BURST);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Cause, ClusterReadings};
-use quorate_attest::{run, shell};
+use quorate_attest::shell;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
@@ -28,7 +28,7 @@ pub(super) async fn check(
 ) {
     let Some(status) = survey.status() else {
         for line in &charter.cluster {
-            let (check, message) = if line.adapter.as_str() == run::ADAPTER {
+            let (check, message) = if line.guards_nothing() {
                 ("agent", "hosts, pauses and budgets are unchecked")
             } else {
                 ("members", "members, agents, pauses and budgets are unchecked")

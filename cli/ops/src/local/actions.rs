@@ -50,7 +50,7 @@ pub(super) fn check_programs(file: &DeploymentFile, directory: &Path) -> Result<
 /// The new actions of one host, which its agent accepts.
 pub(super) struct Update<'a> {
     pub(super) host: &'a MemberId,
-    agent: Daemon,
+    pub(super) agent: Daemon,
     text: String,
 }
 
@@ -62,7 +62,11 @@ impl<'a> Update<'a> {
         agent: Daemon,
     ) -> Result<Option<Self>, Failure> {
         let (actions, path) = (file.actions_of(host), agent.folder().join(FILE));
-        let adapters = Table::from_iter([(run::ADAPTER.to_owned(), tables(actions))]);
+        // A relative path lets the directory move, but leads elsewhere if the agent's folder is behind a link.
+        let directory = file::parent(&file.path);
+        let is_below = agent.folder().join(HOME).canonicalize().is_ok_and(|it| it == directory);
+        let home = if is_below { Path::new(HOME) } else { directory };
+        let adapters = Table::from_iter([(run::ADAPTER.to_owned(), tables(actions, home))]);
         let text = format!("{NONE}{}", Table::from_iter([("adapter".to_owned(), adapters.into())]));
         if file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|old| old == text) {
             return Ok(None);
@@ -71,7 +75,7 @@ impl<'a> Update<'a> {
         let present = Config::load(&agent.config).ok().filter(|it| Agent::check(it).is_ok());
         if let Some(mut config) = present {
             for action in actions {
-                let alone = tables(std::slice::from_ref(action));
+                let alone = tables(std::slice::from_ref(action), home);
                 config.adapter.insert(run::ADAPTER.to_owned(), alone);
                 Agent::check(&config).map_err(|why| file.refuse(action, chain(&why)))?;
             }
@@ -79,22 +83,21 @@ impl<'a> Update<'a> {
         Ok(Some(Self { host, agent, text }))
     }
 
-    /// Stops the agent if it runs, and replaces its file.
-    pub(super) async fn apply(&self) -> Result<(), Failure> {
-        self.agent.stop().await?;
+    /// Replaces the file of the agent, which must be stopped.
+    pub(super) fn apply(&self) -> Result<(), Failure> {
         let path = self.agent.folder().join(FILE);
         file::replace(&path, self.text.as_bytes(), Replace::PRIVATE)
             .map_err(|error| Failure::file(&path, error))
     }
 }
 
-/// Returns the table `[adapter.run]`. Its paths stay relative, so that the directory may be moved.
-fn tables(actions: &[Action]) -> Value {
+/// Returns the table `[adapter.run]`, whose commands run in `home`.
+fn tables(actions: &[Action], home: &Path) -> Value {
     let table = |action: &Action| {
         let mut settings = action.settings.clone();
         let directory = settings.entry("directory").or_insert_with(|| "".into());
         if let Value::String(path) = directory {
-            *path = Path::new(HOME).join(&*path).to_string_lossy().into_owned();
+            *path = home.join(&*path).to_string_lossy().into_owned();
         }
         (action.name.clone(), settings.into())
     };

@@ -14,7 +14,7 @@ use super::actions;
 use super::file::DeploymentFile;
 use crate::background::{Daemon, check_free};
 use crate::deployment::system::Include;
-use crate::deployment::{self, Deployment, HostPort, Member, Patience, Policy};
+use crate::deployment::{self, Addresses, Deployment, HostPort, Member, Patience, Policy};
 use crate::failure::{Failure, LocalReason};
 use crate::session::{Context, LOCAL_FILE, LOCAL_STATE};
 
@@ -29,15 +29,24 @@ pub(super) fn found(
         return Err(Failure::local(LocalReason::ServerFailed, message)
             .help("put that folder back, or run `quorate down` to give its deployment up"));
     }
+    check_ports(file, daemons)
+        .map_err(|failure| failure.help(format!("choose another `port` in {LOCAL_FILE}")))?;
     let deployment = describe(file).map_err(|why| Failure::config(why.to_string()))?;
-    for one in &deployment.coordinators {
-        for port in [one.client_port, one.peer_port] {
-            check_free(one.listen(port)).map_err(|failure| {
-                failure.help(format!("choose another `port` in {LOCAL_FILE}"))
-            })?;
-        }
-    }
     deployment::write(&deployment, state).map(drop)
+}
+
+/// Checks the ports of the coordinators that do not run. `daemons` begins with all coordinators.
+pub(super) fn check_ports(file: &DeploymentFile, daemons: &[Daemon]) -> Result<(), Failure> {
+    for (one, _) in addresses(file).iter().zip(daemons).filter(|(_, it)| it.process().is_none()) {
+        check_free(one.listen(one.client_port))?;
+        check_free(one.listen(one.peer_port))?;
+    }
+    Ok(())
+}
+
+fn addresses(file: &DeploymentFile) -> Vec<Addresses> {
+    let loopback = [Ipv4Addr::LOCALHOST.to_string()];
+    deployment::addresses(&loopback, file.coordinators, file.port).unwrap_or_default()
 }
 
 fn describe(file: &DeploymentFile) -> Result<Deployment, IdError> {
@@ -55,15 +64,13 @@ fn describe(file: &DeploymentFile) -> Result<Deployment, IdError> {
         }),
     };
     let members = Vec::from_iter(file.hosts().map(host));
-    let loopback = [Ipv4Addr::LOCALHOST.to_string()];
     Ok(Deployment {
         network: file.network.clone(),
         cluster: run::HOSTS.parse()?,
         adapter: run::ADAPTER.parse()?,
         policy: Policy::real(members.len()),
         members,
-        coordinators: deployment::addresses(&loopback, file.coordinators, file.port)
-            .unwrap_or_default(),
+        coordinators: addresses(file),
         shared_hosts: Vec::new(),
         faults: deployment::faults_default(file.coordinators),
         operators: file.voters.clone(),
@@ -82,7 +89,9 @@ pub(super) fn check_unchanged(
     context: &Context,
 ) -> Result<(), Failure> {
     let voters = first.operator.iter().map(|line| last(line.key.name().as_str()));
-    let hosts = first.member.iter().map(|line| &line.member);
+    let hosts = BTreeSet::from_iter(first.member.iter().map(|line| &line.member));
+    // A host may be left out, because its owner may always stop it.
+    let left_out = hosts.iter().copied().filter(|_| file.hosts().all(|it| hosts.contains(it)));
     let address = context.endpoints.iter().find(|it| it.id == 1);
     let address = address.and_then(|it| it.address.parse::<HostPort>().ok());
     let values = [
@@ -90,7 +99,7 @@ pub(super) fn check_unchanged(
         ("voters", sorted(file.voters.iter()), sorted(voters)),
         ("coordinators", file.coordinators.to_string(), first.coordinator.len().to_string()),
         ("port", file.port.to_string(), address.map_or(file.port, |it| it.port).to_string()),
-        ("hosts", sorted(file.hosts()), sorted(hosts)),
+        ("hosts", sorted(file.hosts().chain(left_out)), sorted(hosts.iter())),
     ];
     let Some((key, now, founded)) = values.iter().find(|(_, now, founded)| now != founded) else {
         return Ok(());
@@ -100,7 +109,8 @@ pub(super) fn check_unchanged(
         file.path.display()
     ))
     .help(format!(
-        "undo that edit. Or give up this deployment with its keys and its log: run `quorate down`, \
+        "undo that edit; the voters change the charter with `quorate join` or `quorate charter`. \
+         Or begin anew, with other keys and an empty log: run `quorate down`, \
          move {LOCAL_STATE} away, and run `quorate up`"
     )))
 }

@@ -62,6 +62,11 @@ pub struct ClusterLine {
 }
 
 impl ClusterLine {
+    /// Returns whether its members are mere hosts that run actions.
+    pub fn guards_nothing(&self) -> bool {
+        self.adapter.as_str() == crate::run::ADAPTER
+    }
+
     pub(super) fn read(value: &str) -> Option<Self> {
         let [name, adapter, gate] = words(value)?;
         Some(Self {
