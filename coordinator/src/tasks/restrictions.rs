@@ -17,6 +17,7 @@ use quorate_attest::{
     remediation::Kind,
     shell,
     signed::Signed,
+    start::START_PARAM,
 };
 use quorate_platform::{blocking, pace, state_file::Header};
 use quorate_store::LeavesView;
@@ -32,11 +33,12 @@ use crate::{
 };
 
 /// The kinds that begin or end a restriction.
-const KINDS: [Kind; 8] = [
+const KINDS: [Kind; 9] = [
     Kind::Halt,
     Kind::Quiesce,
     Kind::Resume,
     Kind::Run,
+    Kind::DeclareDead,
     Kind::IsolateMember,
     Kind::UnisolateMember,
     Kind::Failover,
@@ -220,7 +222,24 @@ struct Cluster {
 }
 
 impl Cluster {
+    /// Takes the agents out of the modes whose members `declaration` gives up. They report no more.
+    fn bury(&mut self, declaration: &Proposal) {
+        let is_start = declaration.single(START_PARAM).is_some();
+        let is_given_up = |agent: &KeyName| {
+            let id = agent.as_str().rsplit('/').next();
+            let is_dead = declaration.params("dead").any(|it| Some(it.value.as_str()) == id);
+            is_dead || !is_start && !declaration.executor.contains(agent)
+        };
+        self.in_force.retain_mut(|it| {
+            it.agents.retain(|agent| !is_given_up(agent));
+            !it.is_mode() || !it.agents.is_empty()
+        });
+    }
+
     fn decided(&mut self, decision: Decision) {
+        if decision.proposal.kind == Kind::DeclareDead {
+            self.bury(&decision.proposal);
+        }
         if decision.continues.is_none() && decision.proposal.kind != Kind::Abandon {
             self.action = Some(Action {
                 id: decision.proposal.id(),
@@ -255,7 +274,7 @@ impl Cluster {
             in_force.retain(|it| !it.isolates(action.proposal.target.as_str()));
         } else if matches!(kind, Kind::Halt | Kind::Quiesce | Kind::Resume)
             && report.effect == Effect::Effective
-            || action.proposal.ends_halt() && !report.is_untouched()
+            || action.proposal.ends_halt() && report.has_ended_halt()
         {
             action.switch(report, in_force);
         }
@@ -377,8 +396,23 @@ impl Restrictions {
         tokio::time::timeout(pace::extend(CATCH_UP), read).await.unwrap_or(false)
     }
 
+    /// Returns those in force in `cluster`, oldest first, without the agents that have left `charter`.
+    pub(crate) fn under(
+        &self,
+        charter: &Charter,
+        cluster: &ClusterId,
+        now: LogTime,
+    ) -> Vec<Restriction> {
+        let mut all = self.of(cluster, now);
+        all.retain_mut(|it| {
+            it.agents.retain(|agent| charter.agent(agent).is_some());
+            !it.is_mode() || !it.agents.is_empty()
+        });
+        all
+    }
+
     /// Returns those in force in `cluster`, oldest first; none while a long log is being read.
-    pub(crate) fn of(&self, cluster: &ClusterId, now: LogTime) -> Vec<Restriction> {
+    fn of(&self, cluster: &ClusterId, now: LogTime) -> Vec<Restriction> {
         let state = self.state.borrow();
         let known = state.clusters.get(cluster.as_str()).filter(|_| !state.is_behind);
         let all = known.into_iter().flat_map(|known| &known.in_force);

@@ -75,7 +75,7 @@ impl Verdicts {
             let names = ledger.charter().cluster.iter().map(|line| &line.name);
             let names = names.filter(|name| only.as_ref().is_none_or(|only| only == *name));
             let judge = |name: &ClusterId| {
-                let report = sources.report(name, &restrictions.of(name, now));
+                let report = sources.report(name, &restrictions.under(ledger.charter(), name, now));
                 let signers = ledger.charter().signer_unit();
                 (name.clone(), host_wait::explain(verdict(&report), &hosts, signers))
             };

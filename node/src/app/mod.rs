@@ -77,6 +77,7 @@ use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
+use crate::state::held;
 use crate::state::hold::Standstill;
 use crate::telemetry::Readings;
 
@@ -297,6 +298,7 @@ fn open_data_directory(config: &Config) -> Result<Journal, AgentError> {
     upkeep::set_space_aside(config);
     checks::data_directory(config)?;
     let journal = Journal::open(&config.journal(), &owner)?;
+    held::restore_halt(&config.data_dir).map_err(AgentError::State)?;
     legacy::migrate(&config.data_dir)
         .map_err(|source| AgentError::Migrate { path: config.data_dir.clone(), source })?;
     Ok(journal)

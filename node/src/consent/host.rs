@@ -145,7 +145,7 @@ impl HostConsent {
     ) -> Result<(), Refusal> {
         let Some(consent) = self.in_force(charter, agent) else { return Ok(()) };
         let judge =
-            |is_approved| consent.judge(proposal.kind, Facts { is_approved, is_verified: false });
+            |is_approved| consent.judge_all(proposal, Facts { is_approved, is_verified: false });
         let Err(Refusal::NeedsOperator { .. }) = judge(false) else { return judge(false) };
         let votes = quorum.approvals(&proposal.id()).await;
         judge(votes.is_some_and(|votes| consent.is_approved(proposal, &votes)))

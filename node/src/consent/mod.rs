@@ -136,6 +136,12 @@ impl Consent {
         }
     }
 
+    /// Decides whether this host may execute `proposal`. A `run` that ends a halt is also a `resume`.
+    pub(crate) fn judge_all(&self, proposal: &Proposal, facts: Facts) -> Result<(), Refusal> {
+        self.judge(proposal.kind, facts)?;
+        if proposal.ends_halt() { self.judge(Kind::Resume, facts) } else { Ok(()) }
+    }
+
     /// Returns whether `votes` has the approval of `proposal` by one of this host's operators.
     pub(crate) fn is_approved(&self, proposal: &Proposal, votes: &Signed<Vote>) -> bool {
         has_approved(self.operators(), proposal, votes)

@@ -243,15 +243,11 @@ impl Executor {
         // The gate asks the same question at the start, and must know what the vote has accepted.
         let _accepting = self.adapters.agent().accept_loss(at_gate(&order.decision().proposal));
         let executing = async {
-            if let Err(why) = Box::pin(self.end_halt(order, &under)).await {
-                return Execution::failed(format!(
-                    "the halt cannot be ended, so nothing has run: {why}"
-                ));
-            }
-            let mut running = match order.orders {
+            let command = match order.orders {
                 Orders::Action => adapter.execute(prepared, &under),
                 Orders::Rollback => adapter.rollback(prepared, &under),
             };
+            let mut running = Box::pin(self.ending_halt((order, &under), command));
             loop {
                 tokio::select! {
                     biased;

@@ -99,7 +99,9 @@ impl Executor {
             && consent.rule(kind) == Rule::Verified
             && (mutant::is("consent-trusts-evidence")
                 || self.has_grounds(view, decision, prepared).await);
-        consent.judge(kind, Facts { is_approved, is_verified }).map_err(|why| why.to_string())
+        consent
+            .judge_all(&decision.proposal, Facts { is_approved, is_verified })
+            .map_err(|why| why.to_string())
     }
 
     async fn has_grounds(

@@ -1,32 +1,53 @@
 //! The end of a halt that the voted text of a `run` asks for.
 //!
 //! It comes after this host's check, its owner's consent and its claim, and right before the command. So a host
-//! whose check has failed stays halted. The halt stays ended whatever the command does, and the member is not
-//! started here: that is the command's job.
+//! whose check has failed stays halted. So does one whose command fails or is interrupted: the hold returns, and a
+//! mode is imposed again. The member is not started here, which is the command's job.
 
+use futures::future::BoxFuture;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::Action;
 
 use super::{Executor, VerifiedDecision};
-use crate::action::{Order, plan_of};
-use crate::state::held;
+use crate::action::{Execution, Order, plan_of};
+use crate::state::held::LiftedHalt;
 
 impl Executor {
-    /// Ends this host's halt, if `decided` is a `run` that says so.
-    pub(super) async fn end_halt(
+    /// Executes `command`, and ends this host's halt with its success if `decided` is a `run` that says so.
+    pub(super) async fn ending_halt(
         &self,
-        decided: &VerifiedDecision,
-        order: &Order,
-    ) -> Result<(), String> {
+        (decided, order): (&VerifiedDecision, &Order),
+        command: BoxFuture<'_, Execution>,
+    ) -> Execution {
         if !decided.decision().proposal.ends_halt() {
-            return Ok(());
+            return command.await;
         }
-        if let Some(data_dir) =
-            self.adapters.agent().data_dir().ok().filter(|it| held::is_halted(it))
-        {
-            return held::end_halt(data_dir).map_err(|why| why.to_string());
+        let lifted = match self.lift_halt(order).await {
+            Ok(lifted) => lifted,
+            Err(why) => {
+                return Execution::failed(format!("cannot end the halt, so nothing has run: {why}"));
+            }
+        };
+        let execution = command.await;
+        match lifted.filter(|_| execution.answer == Answer::Applied).map(LiftedHalt::end) {
+            Some(Err(why)) => {
+                Execution::failed(format!("the command has run, but the halt stays: {why}"))
+            }
+            Some(Ok(())) | None => execution,
         }
+    }
+
+    /// Lifts the hold of a halt, or else switches its modes off.
+    async fn lift_halt(&self, order: &Order) -> Result<Option<LiftedHalt>, String> {
+        let lifted = self.adapters.agent().data_dir().map_or(Ok(None), LiftedHalt::begin);
+        match lifted.map_err(|why| why.to_string())? {
+            None => Box::pin(self.end_modes(order)).await.map(|()| None),
+            lifted @ Some(_) => Ok(lifted),
+        }
+    }
+
+    async fn end_modes(&self, order: &Order) -> Result<(), String> {
         let view = self.view.borrow().clone();
         let Some(line) = view.history().and_then(|log| log.charter().cluster(&self.cluster)) else {
             return Ok(());

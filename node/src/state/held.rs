@@ -8,9 +8,10 @@
 //! `gate.halted` has the hold of a voted `halt`. It is a file of its own, so that no release ends a halt, and no
 //! `resume` ends an operator's hold. Its stop is never signed: no declaration can rest on it, so it ends at once.
 
-use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use quorate_member::host::durable;
 use quorate_platform::state_file::{AssumeSafe, Body, Format, Found, Header};
 
 use super::hold::Hold;
@@ -19,6 +20,9 @@ use super::stopped;
 /// The reason why an action that would start a halted member is refused.
 pub(crate) const HALTED: &str = "its member is halted; decide `resume` first, after a `quorate agent \
                                  hold` if it must not start yet";
+
+/// The name of `gate.halted` during a [`LiftedHalt`].
+const LIFTED: &str = "gate.halted.lifted";
 
 const FILE: Format<Hold, AssumeSafe> = format(
     "gate.held",
@@ -88,6 +92,40 @@ pub(crate) fn end_halt(data_dir: &Path) -> io::Result<()> {
     HALT.inside(data_dir).remove()
 }
 
+/// A halt that is set aside while a command runs. It returns when this is dropped, or at the agent's next start.
+#[derive(Debug)]
+pub(crate) struct LiftedHalt(PathBuf);
+
+impl LiftedHalt {
+    /// Opens the gate, if the member is halted.
+    pub(crate) fn begin(data_dir: &Path) -> io::Result<Option<Self>> {
+        if !is_halted(data_dir) {
+            return Ok(None);
+        }
+        stopped::record(data_dir);
+        fs::rename(HALT.inside(data_dir).path(), data_dir.join(LIFTED))?;
+        Ok(Some(Self(data_dir.to_owned())))
+    }
+
+    /// Ends the halt, durably.
+    pub(crate) fn end(self) -> io::Result<()> {
+        durable::remove(&self.0.join(LIFTED))
+    }
+}
+
+impl Drop for LiftedHalt {
+    fn drop(&mut self) {
+        if let Err(error) = restore_halt(&self.0) {
+            tracing::error!(%error, "cannot halt the member again; restart this agent");
+        }
+    }
+}
+
+/// Puts a halt back that was lifted for a command, unless that has succeeded.
+pub(crate) fn restore_halt(data_dir: &Path) -> io::Result<()> {
+    durable::ignore_missing(fs::rename(data_dir.join(LIFTED), HALT.inside(data_dir).path()))
+}
+
 /// Returns whether a hold or a halt may keep the member stopped.
 pub(crate) fn keeps_stopped(data_dir: &Path) -> bool {
     !matches!((read(data_dir), read_halt(data_dir)), (Ok(HeldFile::None), Ok(HeldFile::None)))
@@ -98,6 +136,22 @@ mod tests {
     use quorate_world::state_file::{assert_frozen, assert_upgrades};
 
     use super::*;
+
+    #[test]
+    fn a_lifted_halt_returns_after_a_failure_or_a_crash_and_not_after_a_success() {
+        let directory = tempfile::tempdir().unwrap();
+        let data_dir = directory.path();
+        fs::write(data_dir.join("gate.halted"), "").unwrap();
+        let lift = || LiftedHalt::begin(data_dir).unwrap().unwrap();
+        let lifted = lift();
+        assert!(!is_halted(data_dir));
+        drop(lifted);
+        let _crashed = std::mem::ManuallyDrop::new(lift());
+        restore_halt(data_dir).unwrap();
+        lift().end().unwrap();
+        restore_halt(data_dir).unwrap();
+        assert!(!is_halted(data_dir));
+    }
 
     #[test]
     fn the_frozen_files_open() {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use thiserror::Error;
 
-use crate::agent_statement::Report;
+use crate::agent_statement::{Answer, Report};
 use crate::charter::{Charter, WORK_PARAM};
 use crate::id::{KeyName, Word};
 use crate::ladder;
@@ -260,8 +260,16 @@ fn value_lines(key: &str, value: &str) -> Vec<String> {
     parts.zip(1_usize..).map(line).collect()
 }
 
+impl Report {
+    /// Returns whether this report on a run that [ends a halt](Proposal::ends_halt) shows a host that has left
+    /// it. One whose command has failed stays halted.
+    pub fn has_ended_halt(&self) -> bool {
+        self.answer == Answer::Applied || self.is_success()
+    }
+}
+
 impl Proposal {
-    /// Returns whether this is a run that ends the halt of each host that acts.
+    /// Returns whether this is a run that ends the halt of each host whose command succeeds.
     pub fn ends_halt(&self) -> bool {
         Run::of(self).is_some_and(|run| run.ends_halt)
     }

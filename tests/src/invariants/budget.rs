@@ -146,7 +146,17 @@ impl Budget {
                 false
             }
             ("restart", _) => proposal.params("crashed").any(|it| it == "yes"),
-            ("resume", _) => true,
+            ("halt", _) if !target.starts_with("member:") => {
+                self.exempt.insert(format!("halt {cluster}"));
+                false
+            }
+            ("resume", _) => {
+                self.exempt.remove(&format!("halt {cluster}"));
+                true
+            }
+            ("run", _) if proposal.params("ends-halt").next().is_some() => {
+                self.exempt.remove(&format!("halt {cluster}"))
+            }
             ("unisolate-member", _) => self.exempt.contains(&join),
             ("ban-peer", _) => {
                 self.banned.insert(format!("{cluster} {target}"));

@@ -14,12 +14,24 @@ use super::start;
 use super::submission::Submission;
 use super::tally::operators_needed;
 use crate::advice::read;
+use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::proposal::fetch;
 use crate::session::Session;
 
 /// The time limit of the `resume`, and that of the start, without `--wait`.
 const WAIT: Duration = Duration::from_secs(300);
+
+async fn is_due(session: &Session, resume: &Proposal) -> Result<bool, Failure> {
+    if operators_needed(&fetch(session, &resume.id().to_string()).await?.1) > 0 {
+        return Ok(false);
+    }
+    let (charter, cluster) = (session.charter().await?, &resume.cluster);
+    let state = Box::pin(read::state(session, &charter, cluster)).await?;
+    let cold = StartNeed::Alone(StartKind::Cold);
+    Ok(state.needs(StartKind::Cold)
+        && state.start_need(&read::log(session, cluster).await?) == cold)
+}
 
 /// Starts the cluster of the approved `resume`, if that has all its votes and leaves a cold start due.
 pub(super) async fn start_if_cold(
@@ -29,14 +41,18 @@ pub(super) async fn start_if_cold(
     console: &dyn Console,
 ) -> CommandResult {
     let (id, cluster) = (resume.id().to_string(), &resume.cluster);
-    if operators_needed(&fetch(session, &id).await?.1) > 0 {
+    if resume.target.as_str() != format!("cluster:{cluster}") {
         return Ok(Exit::Ok);
     }
-    let state = Box::pin(read::state(session, &session.charter().await?, cluster)).await?;
-    if !state.needs(StartKind::Cold)
-        || state.start_need(&read::log(session, cluster).await?)
-            != StartNeed::Alone(StartKind::Cold)
-    {
+    // The vote has been taken, and most systems need nothing more.
+    let is_due = Box::pin(is_due(session, resume)).await.unwrap_or_else(|failure| {
+        let why = &failure.message;
+        console.explain(&format!(
+            "warning: cannot tell whether `quorate system start` must follow: {why}"
+        ));
+        false
+    });
+    if !is_due {
         return Ok(Exit::Ok);
     }
     if submit.wait.is_none() {

@@ -109,7 +109,7 @@ impl Context {
         now: LogTime,
     ) -> Result<Vec<pb::ActiveRestriction>, Status> {
         let in_force = verify::in_force(&self.handle)?;
-        let all = self.verdicts.restrictions.of(cluster, now);
+        let all = self.verdicts.restrictions.under(&in_force.charter, cluster, now);
         let listed = all.iter().filter(|it| !it.is_quiesce()).map(|it| pb::ActiveRestriction {
             state: it.state().to_owned(),
             target: it.target.clone(),

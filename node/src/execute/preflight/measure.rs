@@ -141,7 +141,7 @@ impl Measurer {
                 let is_approved =
                     consent.operators().iter().any(|it| *it.name() == proposal.proposer);
                 let is_verified = proposal.kind != Kind::BanPeer || !proposal.evidence.is_empty();
-                consent.judge(proposal.kind, Facts { is_approved, is_verified })
+                consent.judge_all(proposal, Facts { is_approved, is_verified })
             }),
         };
         match (judged, purpose) {

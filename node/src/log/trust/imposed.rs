@@ -138,6 +138,8 @@ impl Imposed {
         // Even a lift that may have failed counts, because imposing it again would defy the operators.
         let is_done = if imposes {
             report.effect == Effect::Effective
+        } else if kind == Kind::Run {
+            report.has_ended_halt()
         } else {
             report.effect != Effect::None
         };

@@ -249,6 +249,17 @@ fn an_even_split_of_states_explains_the_stall_and_has_no_side_rebuilt() {
 }
 
 #[test]
+fn a_halt_that_holds_one_validator_explains_no_stall_of_the_others() {
+    let mut report = with_states(chain("c+ c+ c+ c+", &[(0, "late"), (1, "late")]), "a a a a");
+    report.halt = Some(Default::default());
+    for (index, wanted) in [(3, "not-serving stalled"), (2, "not-serving halted")] {
+        let halt = Trouble::new(cause::HALTED, "a decision keeps it stopped", "resume it");
+        report.members[index].health.as_mut().unwrap().trouble = halt;
+        assert_eq!(outline(&report), wanted);
+    }
+}
+
+#[test]
 fn one_of_four_validators_can_fake_neither_a_stall_nor_a_planned_halt() {
     let stalled = |by: &[(usize, &str)]| with_states(chain("c+ c+ c+ c+", by), "a a a a");
     assert_eq!(outline(&stalled(&[(3, "a lie")])), "serving -");

@@ -11,7 +11,7 @@ put 1 one
 propose halt cluster:kv
 quorate vote approve "$ID" --context ben --wait
 for n in 1 2 3; do refused . serves "$n"; done
-eventually holds '.clusters[0].verdict.cause == "halted"' status
+eventually holds '.readings[0].verdict.cause == "halted"' status
 refused 'a halt keeps .* stopped.*proposal create resume cluster:kv' quorate system start
 
 propose resume cluster:kv

@@ -12,7 +12,9 @@ use quorate_tests::{binary, manual};
 use super::{WITHIN, append, deploy, example, playbook};
 
 /// The executors that need no table `[adapter.NAME]` of their own.
-const BUILT_IN: [(Kind, &str); 4] = [
+const BUILT_IN: [(Kind, &str); 6] = [
+    (Kind::Halt, "hold"),
+    (Kind::Resume, "hold"),
     (Kind::Restart, "process"),
     (Kind::Drill, "drill"),
     (Kind::Readmit, "gate"),

@@ -9,7 +9,7 @@ refused 'configure .adapter.modes.NAME.' \
     quorate proposal create halt cluster:kv --param for-ms=60000 --reason test --confirm
 follow halt-a-cluster Halt
 for n in 1 2 3; do refused . etcd_at "$n" get before; done
-eventually holds '.clusters[0].verdict.cause == "halted" and (.recovery // []) == []' status
+eventually holds '.readings[0].verdict.cause == "halted" and (.recovery // []) == []' status
 exits 0 quorate status
 has 'cluster:kv is halted by decision 1, on n1, n2, n3.*proposal create resume cluster:kv'
 
@@ -18,7 +18,7 @@ start_daemons
 eventually voters 1 2 3
 refused 'n1 is halted since .*, by decision 1' start_member 1
 
-eventually holds '.clusters[0].verdict.cause == "halted"' status
+eventually holds '.readings[0].verdict.cause == "halted"' status
 follow halt-a-cluster Resume
 holds_all 1
 write 3 after

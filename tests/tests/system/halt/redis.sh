@@ -35,7 +35,7 @@ says OK redis_at 1 set later value
 quorate decision ack 1 --comment test
 propose halt cluster:kv --accept-loss any
 decide
-holds '[.. | strings | select(test("data loss [1-9]"))] != []' decision show "$DECISION"
+holds '.losses[] | select(.agent | endswith("n1")) | .loss | tonumber > 0' decision show "$DECISION"
 propose resume cluster:kv
 decide
 eventually says value redis_at 2 get key

@@ -396,25 +396,26 @@ impl ClusterReport {
         self.needs_cold_start && !is_formed && !can_form && (live > 1 || self.voters().count() == 1)
     }
 
-    /// Returns whether the members that a halt keeps stopped explain an outage. A failure beside a few of them
-    /// must still page.
-    fn lacks_halted_members(&self) -> bool {
-        let is_halted = |one: &&MemberReport| one.has_cause(&[cause::HALTED]);
-        let halted = votes(self.voters().filter(is_halted));
-        halted > self.spare() || halted > 0 && self.missing().all(|one| is_halted(&one))
+    /// Returns whether a halt in force would explain an outage with this `cause`. One that keeps a few members
+    /// stopped must not silence the page of another failure.
+    fn halt_explains(&self, cause: Cause) -> bool {
+        let halted = Vec::from_iter(self.voters().filter(|one| one.has_cause(&[cause::HALTED])));
+        if halted.is_empty() {
+            // It is a mode, under which the members run.
+            let is_whole = self.voters_that(Condition::Gone).next().is_none();
+            return cause == Cause::NoWrites || cause == Cause::Stalled && is_whole;
+        }
+        let has_writer = halted.iter().any(|one| one.role() == Some(Role::Writer));
+        votes(halted.into_iter()) > self.spare() || has_writer && !self.needs_quorum()
     }
 
     fn explain(&self, outage: Outage) -> ClusterHealth {
         let Outage { cause, since, summary, is_young } = outage;
         let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
-        let is_whole = self.voters_that(Condition::Gone).next().is_none();
-        let may_be_meant = cause == Cause::NoWrites
-            || cause == Cause::Stalled && is_whole
-            || self.lacks_halted_members();
         if !self.has_started() {
             let summary = because("it has not been started yet", &details);
             self.conclude((down, Cause::NotStarted), None, summary)
-        } else if let Some(halt) = self.halt.as_ref().filter(|_| may_be_meant) {
+        } else if let Some(halt) = self.halt.as_ref().filter(|_| self.halt_explains(cause)) {
             self.halted(down, halt, halt.since.or(since))
         } else if is_young {
             let summary = because("no member is known to take writes at this moment", &details);

@@ -19,7 +19,7 @@ three_decide halt
 for n in 1 2 3; do refused . runs "$n"; done
 # The fourth owner has not agreed, and one validator makes no block.
 runs 4
-eventually holds '.clusters[0].verdict.cause == "halted"' status
+eventually holds '.readings[0].verdict.cause == "halted"' status
 refused 'n1 is halted' ip netns exec org1 quorate agent start-member --config org1/agent/agent.toml
 halted_at=$(height)
 

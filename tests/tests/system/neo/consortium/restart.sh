@@ -48,9 +48,17 @@ checks() {
 }
 refused "is at height $HEIGHT, and not" checks $((HEIGHT - 1)) "$STATE"
 refused "the state at height $HEIGHT is $STATE" checks "$HEIGHT" "0x$PROGRAM"
+# It also refuses to sign a block twice.
+cp org1/agent/chain-restart.conf own.conf
+echo "last_signed() { echo $((HEIGHT + 1)); }" >> org1/agent/chain-restart.conf
+refused "may have signed block $((HEIGHT + 1))" checks "$HEIGHT" "$STATE"
+cp own.conf org1/agent/chain-restart.conf
+# Rarely, the halt falls between the commits of one block. The parties must then accept that in the vote.
+again=
+! grep -qx "$((HEIGHT + 1))" before[1-3] || again=$((HEIGHT + 1))
 
 # Three parties have voted, but only two hosts are ready.
-vote() { page Restart "$1" "s|\$| --client-config org$1/operator/config.toml ${2:-}|"; }
+vote() { page Restart "$1" "s/--ready/${again:+sign-again=$again} &/" "s|\$| --client-config org$1/operator/config.toml ${2:-}|"; }
 for n in 4 1 2; do vote "$n" --no-wait; done
 id=$(quorate proposal list -o json | jq -r '.proposals[] | select(.kind == "run") | .id')
 wrong="the prepared program has the digest $(sha256sum < org4/bin/neo-go.next | cut -d ' ' -f 1)"
@@ -68,11 +76,11 @@ refused . runs 4
 refused 'n4 is halted' ip netns exec org4 quorate agent start-member --config org4/agent/agent.toml
 eventually says 'is halted by decision 1, on n4 ' quorate status
 
-# No validator has signed twice. The page names the exception: a commit for a block that the halt left unfinished.
+# No validator has signed twice. Only a vote with `sign-again` allows that, for one height.
 for n in 1 2 3; do
     commits "$n" | tail -n "+$(($(wc -l < "before$n") + 1))" > "after$n"
     [ "$(sort -n "after$n" | head -n 1)" -gt "$HEIGHT" ]
-    [ -z "$(grep -vx "$((HEIGHT + 1))" "before$n" | sort - "after$n" | uniq -d)" ]
+    [ -z "$(grep -vx "$again" "before$n" | sort - "after$n" | uniq -d)" ]
 done
 commits 4 | cmp - before4
 echo passed
