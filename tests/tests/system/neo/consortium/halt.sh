@@ -11,8 +11,7 @@ three_decide() {
     id=$(quorate proposal create "$1" cluster:chain --reason 'an exploit' --confirm --approve -o json | jq -r .proposal.id)
     for n in 2 3; do by "$n" vote approve "$id" --confirm; done
     DECISION=$((DECISION + 1))
-    eventually holds '[.outcomes[]?] | length == 4' decision show "$DECISION"
-    holds '[.outcomes[] | select(.effect | test("^(EFFECT_)?effective$"; "i"))] | length == 3' decision show "$DECISION"
+    eventually holds '[.executions[].effect] == ["effective", "effective", "effective", "none"]' decision show "$DECISION"
 }
 
 three_decide halt
