@@ -30,14 +30,17 @@ fn command_of(config: &Config) -> String {
 
 #[test]
 fn a_relay_gets_its_adapter_and_the_playbook_for_floods() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let (given, own) = (folder.path().join("{member}"), folder.path().join("n2"));
+    quorate_platform::key_file::create_secret(&own, &[b'2'; 64]).expect("a secret");
     for (adapter, flag, key) in [
         ("nostr-file", "--deny-list", "file"),
         ("nostream", "--admin-secret", "password_file"),
         ("nip86", "--admin-secret", "key_file"),
     ] {
-        let (said, config) = configured(adapter, &[flag, "/srv/{member}/settings.yaml"]);
+        let (said, config) = configured(adapter, &[flag, text(&given)]);
         let table = &config.adapter[adapter];
-        assert_eq!(table[key].as_str(), Some("/srv/n2/settings.yaml"));
+        assert_eq!(table[key].as_str(), Some(text(&own)));
         assert_eq!(table["flood"]["relay"].as_str(), Some("ws://127.0.0.1:9002"));
         assert_eq!(said["playbooks"], serde_json::json!(["s29-flood.toml"]));
         assert!(!said["nextSteps"].to_string().contains("start-member"), "{said}");

@@ -1,12 +1,14 @@
 //! `storm`: if most members are unhealthy, no single member is the cause. Automation stops, and
 //! also waits after the cluster has recovered, because reports arrive late. From rules version 4
-//! it still starts crashed members, which takes nothing away.
+//! it still starts crashed members, which takes nothing away. From version 5 it also bans
+//! clients, whose flood may be the cause.
 
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
+use quorate_attest::remediation::Kind;
 
-use crate::ledger::{Ledger, parse_storm};
+use crate::ledger::{Ledger, is_client, parse_storm};
 use crate::observation::{Health, Observations};
 use crate::rule::context::{HealthView, roster};
 use crate::rule::{Context, Denial};
@@ -14,7 +16,10 @@ use crate::rule::{Context, Denial};
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let is_start =
         context.charter().starts_crashed(context.proposal) && !mutant::is("storm-blocks-starts");
-    if !context.is_automatic() || context.has_operator() || is_start {
+    let proposal = context.proposal;
+    let bans_client = proposal.kind == Kind::BanPeer
+        && is_client(context.charter(), &proposal.cluster, &proposal.target);
+    if !context.is_automatic() || context.has_operator() || is_start || bans_client {
         return Ok(());
     }
     check_calm(context)

@@ -75,7 +75,12 @@ impl BanCase {
             let content = quorum.evidence(digest).await;
             let judged = async {
                 let offence = check.verify(signer, (digest, content.as_deref()), VERIFY).await?;
-                offences.check((cluster, target, offence.id.as_str()), Some(proposal.id())).await?;
+                // An expelled validator may have been banned for it as a member.
+                for name in [target, signer] {
+                    offences
+                        .check((cluster, name, offence.id.as_str()), Some(proposal.id()))
+                        .await?;
+                }
                 Ok::<Offence, String>(offence)
             };
             match judged.await {

@@ -92,6 +92,12 @@ impl Configure for Interface {
                 return Err(FlagError::new(why).help("put {member} into the path"));
             }
             member.warnings.push(warning.clone());
+            member.warnings.extend((flag == DENY_LIST).then(|| {
+                format!(
+                    "each agent's user (quorate-agent after quorate-install) must be allowed to write \
+                     the file of {flag} and to run any {RELOAD}; `quorate doctor` checks the file"
+                )
+            }));
         }
         Ok(())
     }

@@ -130,6 +130,12 @@ impl BanList for Relay {
     async fn passage(&self, moment: Moment) -> Result<Passage, String> {
         match (self.list.passage(moment).await?, &self.control) {
             (Passage::Unchecked, Some(control)) => control.passage(moment).await,
+            (Passage::Open(first), Some(control)) => Ok(match control.passage(moment).await? {
+                Passage::Open(second) => Passage::Open(format!("{first}; {second}")),
+                other @ (Passage::Unchecked | Passage::Refused(..) | Passage::Connected(_)) => {
+                    other
+                }
+            }),
             (seen, _) => Ok(seen),
         }
     }

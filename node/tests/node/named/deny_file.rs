@@ -72,7 +72,10 @@ async fn a_ban_and_its_undo_change_only_their_entry_and_keep_the_inode() {
         assert_eq!(adapter.execute(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
         assert_eq!((host.text(), inode()), (banned.clone(), first));
         host.relay.lock().await.blocked.insert(key.clone());
-        assert_eq!(adapter.verify(&ban, SOON).await.effect, Effect::Effective);
+        let verdict = adapter.verify(&ban, SOON * 12).await;
+        assert_eq!(verdict.effect, Effect::Effective);
+        assert!(verdict.difference.contains("the relay refuses its event"), "{verdict:?}");
+        assert!(!host.folder.path().join("deny-list.before").exists());
 
         fs::write(&host.file, banned + "# A later edit.\n").expect("written");
         assert_eq!(adapter.rollback(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
@@ -92,12 +95,24 @@ async fn a_ban_that_the_relay_has_not_loaded_is_ineffective() {
 }
 
 #[tokio::test]
+async fn the_outcome_says_when_the_relay_was_not_checked() {
+    let host = host("settings.yaml", SETTINGS, "").await;
+    let ban = prepare(&*host.adapter, Kind::BanPeer, &target(4)).await;
+    assert_eq!(host.adapter.execute(&ban, &order(SOON * 12)).await.answer, Answer::Applied);
+    let verdict = host.adapter.verify(&ban, SOON * 12).await;
+    assert!(verdict.difference.contains("only the file was checked"), "{verdict:?}");
+}
+
+#[tokio::test]
 async fn a_change_whose_reload_fails_is_taken_back() {
-    let host = host("settings.yaml", SETTINGS, "reload = ['false']").await;
+    let reload = "reload = ['sh', '-c', 'cp settings.yaml loaded; false']";
+    let host = host("settings.yaml", SETTINGS, reload).await;
     let ban = prepare(&*host.adapter, Kind::BanPeer, &target(FLOODER)).await;
     let executed = host.adapter.execute(&ban, &order(SOON * 12)).await;
     assert!(executed.detail.contains("was taken back"), "{executed:?}");
     assert_eq!(host.text(), SETTINGS);
+    assert_eq!(fs::read_to_string(host.folder.path().join("loaded")).expect("it ran"), SETTINGS);
+    assert!(host.folder.path().join("deny-list.before").exists(), "the reload is still due");
     assert_eq!(host.adapter.verify(&ban, SOON).await.effect, Effect::Ineffective);
 }
 

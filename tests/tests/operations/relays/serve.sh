@@ -7,7 +7,7 @@ if [ -f data/member.pid ]; then
     kill -9 "$pid"
     while [ -e "/proc/$pid/cwd" ]; do sleep 0.1; done
 fi
-setsid "${QUORATE_PYTHON%/*}/nostr-relay" --config config.yaml serve --use-uvicorn >> data/member.log 2>&1 < /dev/null &
+setsid "${PYTHON%/*}/nostr-relay" --config config.yaml serve --use-uvicorn >> data/member.log 2>&1 < /dev/null &
 echo $! > data/member.pid
 until curl -sS --noproxy '*' -o /dev/null "http://$(awk '$1 == "bind:" { print $2 }' config.yaml)" 2> /dev/null; do
     kill -0 $!

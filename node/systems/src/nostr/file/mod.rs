@@ -3,9 +3,11 @@
 //! Invariants:
 //! * Only entries of the list change. The rest of the file is its owner's, and stays byte for byte.
 //! * A change whose reload fails is taken back, so that the file does not list a ban that is not in force.
+//! * A change is unfinished until a reload has succeeded. The running agent repeats that reload.
 //! * A file gives no answer, so the relay is asked whether it refuses the banned key (*honest-outcome*).
 
 mod list;
+mod reload;
 mod store;
 mod yaml;
 
@@ -14,28 +16,32 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_member::host::program::{Output, Program, Stdout};
-use quorate_member::primitive::ban::{BanList, Change, Entries, Listing, Moment, Passage, Wanted};
+use quorate_member::host::program::{Program, Stdout};
+use quorate_member::peers::Peers;
+use quorate_member::primitive::ban::{BanList, Change, Listing, Moment, Passage, Refusal, Wanted};
 use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::system::System;
 use quorate_member::site::Site;
 use quorate_member::table::{AdapterConfigError, Table};
 use quorate_member::transport::HttpAddress;
+use quorate_platform::wait::Wait;
 use quorate_platform::{blocking, resolve};
 use serde::Deserialize;
 use serde_json::json;
+use tokio::sync::Mutex;
 
 use self::list::Format;
+use self::reload::Reload;
 use self::store::Store;
 use super::flood::FloodConfig;
 use super::forgery::EvidenceConfig;
 use super::relay::{self, Api};
-use super::{ControlConfig, RelayResponse, find, is_pubkey, offer};
+use super::{ControlConfig, RelayResponse, find, offer, refusal};
 
 /// The time that the relay gets to notice a change by itself.
 const NOTICE: Duration = Duration::from_millis(500);
 /// The time that it gets to return an event and to answer its publication.
-const ANSWER: Duration = Duration::from_secs(3);
+const ANSWER: Duration = Duration::from_secs(10);
 
 /// The relay: the table `[adapter.nostr-file]`.
 #[derive(Debug, Deserialize)]
@@ -67,10 +73,12 @@ pub(crate) fn build(site: &Site<'_>, mut table: Table) -> Result<System, Adapter
     let reload =
         reload.transpose()?.map(|it| Program { stdout: Stdout::Text, leaves_children: true, ..it });
     let (path, copy) = (site.path(&config.file), site.data_dir.join("deny-list.before"));
+    // An action's time has room for the turn, the reload, and taking it back.
+    let (limit, peers) = (site.execute / 3, Peers::of(site, &table));
     let list = DenyFile {
         store: Store { path, copy, format },
-        reload,
-        reload_within: site.execute / 2,
+        reload: reload.map(|program| Reload { program, limit, peers }),
+        newest: Arc::default(),
         relay: relay.with(&access),
     };
     let api = Api {
@@ -83,13 +91,13 @@ pub(crate) fn build(site: &Site<'_>, mut table: Table) -> Result<System, Adapter
     relay::build((site, &table, &access), api, (config.control, config.evidence, config.flood))
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct DenyFile {
     store: Store,
-    reload: Option<Program>,
-    /// Less than an action's time, so that a failed reload can still be taken back.
-    reload_within: Duration,
+    reload: Option<Reload>,
     relay: HttpAddress,
+    /// The key that the last write has banned. A write holds the lock until its reload has ended.
+    newest: Arc<Mutex<Option<String>>>,
 }
 
 impl DenyFile {
@@ -102,13 +110,39 @@ impl DenyFile {
         done.map_err(|why| format!("{}: {why}", self.store.path.display()))
     }
 
-    /// Returns whether the relay takes an event of `pubkey`. The agent cannot sign for that key, so it
-    /// publishes one again that the relay has.
-    async fn accepts(&self, pubkey: &str) -> Result<bool, String> {
+    /// Has the relay load the file, and then notes that the change is finished.
+    async fn load(&self) -> Result<(), String> {
+        if let Some(reload) = &self.reload {
+            reload.run().await.map_err(|why| format!("`reload` has failed: {why}"))?;
+        }
+        self.on_disk(Store::finish).await
+    }
+
+    /// Loads a change that a crash or a failed reload has left unfinished. It outlasts a reading's deadline.
+    fn resume(&self) {
+        let Ok(turn) = Arc::clone(&self.newest).try_lock_owned() else { return };
+        let this = self.clone();
+        drop(tokio::spawn(async move {
+            let is_open = this.on_disk(|store| Ok(store.is_unfinished())).await == Ok(true);
+            if is_open && let Err(why) = this.load().await {
+                tracing::warn!(why, "the relay may not have loaded its deny list");
+            }
+            drop(turn);
+        }));
+    }
+
+    /// Returns the relay's answer to an event of `pubkey`, if it has one. The agent cannot sign for that key,
+    /// so it publishes a stored event again. An error may pass.
+    async fn try_key(&self, pubkey: &str) -> Result<Option<RelayResponse>, String> {
         let filter = json!({ "authors": [pubkey], "limit": 1 });
         let stored = find(&self.relay, filter, |event| event["pubkey"] == pubkey).await?;
-        let Some(event) = stored else { return Ok(false) };
-        Ok(matches!(offer(&self.relay, &event).await?, RelayResponse::Stored))
+        let Some(event) = stored else { return Ok(None) };
+        match offer(&self.relay, &event).await? {
+            RelayResponse::Refused(why) if refusal(&why) == Refusal::Transient => {
+                Err(format!("{why:?}"))
+            }
+            answer @ (RelayResponse::Stored | RelayResponse::Refused(_)) => Ok(Some(answer)),
+        }
     }
 }
 
@@ -116,34 +150,56 @@ impl DenyFile {
 #[quorate_macros::cache_send_proofs]
 impl BanList for DenyFile {
     async fn read(&self) -> Result<Listing, String> {
-        Ok(Listing::of(self.on_disk(Store::read).await?.into_iter().collect()))
+        let listed = self.on_disk(Store::read).await?;
+        // A command that only checks the configuration must restart nothing.
+        if self.reload.as_ref().is_some_and(|it| it.peers.agent.data_dir().is_ok()) {
+            self.resume();
+        }
+        Ok(Listing::of(listed.into_iter().collect()))
     }
 
     async fn write(&self, change: &Change<'_>) -> Result<(), StepError> {
         let (entries, is_listed) = (change.entries.clone(), change.wanted != Wanted::Free);
+        let mut newest = self.newest.lock().await;
+        *newest = entries.first().filter(|_| is_listed).cloned();
+        if let Some(reload) = &self.reload {
+            reload.await_turn().await;
+        }
         let changed = self.on_disk(move |store| store.set(&entries, is_listed)).await;
         let changed = changed.map_err(StepError::Failed)?;
-        let Some(reload) = &self.reload else { return Ok(()) };
-        let Err(cause) = reload.ask(self.reload_within).await.and_then(Output::answer) else {
-            return Ok(());
+        let Err(failed) = self.load().await else { return Ok(()) };
+        let undone = self.on_disk(move |store| store.set(&changed, !is_listed)).await;
+        undone.map_err(|why| StepError::Unknown(format!("{failed}. The change stays in {why}")))?;
+        // The relay may have loaded the change all the same, or have stopped.
+        let next = match self.load().await {
+            Ok(()) => "",
+            Err(_) => ", but could not be loaded; correct that command, and check the relay",
         };
-        let failed = format!("`reload` has failed: {cause}; correct that command");
-        Err(match self.on_disk(move |store| store.set(&changed, !is_listed)).await {
-            Ok(_) => StepError::Failed(format!("{failed}. The change to the file was taken back")),
-            Err(why) => StepError::Unknown(format!("{failed}. The change stays in {why}")),
-        })
+        Err(StepError::Failed(format!("{failed}. The change to the file was taken back{next}")))
     }
 
-    /// Tries the last entry, which is the newest ban also after a restart of the agent.
     async fn passage(&self, moment: Moment) -> Result<Passage, String> {
-        let newest = self.on_disk(Store::read).await?.pop();
-        let Some(key) = newest.filter(|key| moment == Moment::After && is_pubkey(key)) else {
+        if moment == Moment::Before {
             return Ok(Passage::Unchecked);
+        }
+        let Some(key) = self.newest.lock().await.clone() else { return Ok(Passage::Unchecked) };
+        let wait = Wait::at_most(ANSWER, NOTICE);
+        let unchecked = loop {
+            let answer = resolve::timeout(ANSWER, Box::pin(self.try_key(&key))).await;
+            match answer.unwrap_or_else(|_| Err("no answer in time".to_owned())) {
+                Ok(Some(RelayResponse::Stored)) => return Ok(Passage::Connected([key].into())),
+                Ok(Some(RelayResponse::Refused(why))) => {
+                    return Ok(Passage::Open(format!("the relay refuses its event: {why:?}")));
+                }
+                Ok(None) => break "the relay returns no event of that key".to_owned(),
+                Err(why) => {
+                    if !wait.again().await {
+                        break why;
+                    }
+                }
+            }
         };
-        // A relay that is down reads the file when it starts.
-        Ok(match resolve::timeout(ANSWER, Box::pin(self.accepts(&key))).await {
-            Ok(Ok(true)) => Passage::Connected(Entries::from([key])),
-            Ok(Ok(false) | Err(_)) | Err(_) => Passage::Unchecked,
-        })
+        // A relay that is down reads the file when it starts, and must not hold up the others' next ban.
+        Ok(Passage::Open(format!("only the file was checked: {unchecked}")))
     }
 }

@@ -20,7 +20,7 @@ const BYTES_MAX: u64 = 4 << 20;
 #[derive(Debug, Clone)]
 pub(super) struct Store {
     pub(super) path: PathBuf,
-    /// The place of the text before the last change.
+    /// The text before a change. It exists until the relay has loaded that change.
     pub(super) copy: PathBuf,
     pub(super) format: Format,
 }
@@ -52,6 +52,15 @@ impl Store {
             Err(_) => format!("cannot write it: {why}; put {copy} in its place"),
         })?;
         Ok(changed)
+    }
+
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.copy.exists()
+    }
+
+    pub(super) fn finish(&self) -> Result<(), String> {
+        let copy = self.copy.display();
+        file::durable::remove(&self.copy).map_err(|why| format!("cannot remove {copy}: {why}"))
     }
 
     /// Returns the file and its text. The lock makes the changes of several agents take turns.

@@ -14,10 +14,9 @@ eventually healthy 3
 
 refused 'has no member "n9"' quorate ban n9 --reason 'a typo' --confirm
 eventually ban 1 --no-wait
-ban 2 --no-wait
-ban 3 > followed 2>&1
-cat followed
-! grep RULE_REFUSED followed || exit 1
+eventually ban 2 --no-wait
+eventually says . ban 3
+! has RULE_REFUSED || exit 1
 ends 1 EFFECTIVE
 for n in 1 2 3; do blocks_n4 "$n"; done
 holds '[.decisions[] | .kind + " " + .target] == ["ban-peer peer:n4"]' decision list
