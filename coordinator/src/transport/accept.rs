@@ -39,6 +39,10 @@ use crate::{
     runtime::environment::Listener,
 };
 
+/// The time for which a refused connection is still read. Closing it with unread bytes would reset it, and
+/// the caller would miss the alert that says why it is refused.
+const LINGER: Duration = Duration::from_secs(1);
+
 /// Limits of one listener.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
@@ -195,14 +199,17 @@ async fn secure(
         Authentication::Plain(caller) => (Stream::Plain(socket), caller),
         Authentication::Tls(config) => {
             let limit = quorate_platform::pace::extend(limits.handshake);
-            match timeout(limit, TlsAcceptor::from(config).accept(socket)).await {
+            match timeout(limit, TlsAcceptor::from(config).accept(socket).into_fallible()).await {
                 Ok(Ok(stream)) => {
                     let caller = Caller::of(stream.get_ref().1.peer_certificates());
                     (Stream::Tls(Box::new(stream)), caller)
                 }
-                Ok(Err(error)) => {
+                Ok(Err((error, mut socket))) => {
                     counter!("quorate_tls_handshake_failures_total").increment(1);
                     tracing::debug!(%remote, %error, "a TLS handshake failed");
+                    drop(
+                        timeout(LINGER, tokio::io::copy(&mut socket, &mut tokio::io::sink())).await,
+                    );
                     return;
                 }
                 Err(_) => {
