@@ -58,6 +58,8 @@ pub const ALL: &[Mutant] = &[
         "a partitioned agent undoes its ban while another agent is acting"),
     mutant("agents-approve-a-run", "authority", "runs",
         "the agents' votes decide a run"),
+    mutant("old-check-counts", "authority", "runs",
+        "a run is decided on a check that passed minutes ago"),
     mutant("one-ready-host-is-enough", "authority", "runs",
         "a run is decided with fewer passing checks than its text asks for"),
     mutant("new-host-follows-start", "authority", "start-holds",

@@ -5,21 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
-use quorate_attest::proposal::Param;
+use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::run::{self, Run, RunInvalid, host_of};
 use quorate_ops::failure::Failure;
-use quorate_ops::guide::intent::Intent;
-use quorate_ops::guide::propose::propose;
+use quorate_ops::guide::intent::{Intent, typed_param};
+use quorate_ops::guide::propose::{propose, proposer};
 use quorate_ops::guide::vote::resume;
 use quorate_ops::proposal::executors::tombstoned;
 use quorate_ops::proposal::fetch;
 use quorate_ops::session::Session;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::pb::v1::{Decision, ListDecisionsRequest};
 
 use super::proposal::guide::{self, Guiding};
 use crate::env::Env;
-use crate::exit::CommandResult;
+use crate::exit::{CommandResult, Exit};
 
 /// Arguments of `run`.
 #[derive(Debug, Args)]
@@ -61,7 +62,18 @@ pub(crate) struct RunArgs {
 }
 
 pub(crate) async fn run(args: RunArgs, env: &Env) -> CommandResult {
-    Box::pin(lead(&args, env)).await.map_err(guide::with_next_step)
+    Box::pin(lead(&args, env)).await.map_err(with_next_step)
+}
+
+/// Never advises to repeat the command after it may have voted, because that could run the action again.
+fn with_next_step(failure: Failure) -> Failure {
+    if failure.kind == Exit::NotConfirmed {
+        guide::with_next_step(failure)
+    } else if failure.reason == ErrorCode::OutcomeUnknown.reason() {
+        failure.help("quorate proposal list")
+    } else {
+        failure
+    }
 }
 
 async fn lead(args: &RunArgs, env: &Env) -> CommandResult {
@@ -86,12 +98,13 @@ async fn lead(args: &RunArgs, env: &Env) -> CommandResult {
 
     let submit = args.guiding.submission();
     let named = BTreeSet::from_iter(hosts.iter().map(String::as_str));
+    let is_same = |text: &Proposal| {
+        Run::of(text).as_ref() == Some(&run) && named == text.executor.iter().map(host_of).collect()
+    };
     let others = guide::find_all(&session, &cluster, Kind::Run).await?;
     for found in others.iter().filter(|it| it.target == run.target()) {
         let (text, _) = fetch(&session, &found.id).await?;
-        if Run::of(&text).as_ref() == Some(&run)
-            && named == text.executor.iter().map(host_of).collect()
-        {
+        if is_same(&text) {
             return Box::pin(resume(&session, found, &submit, env)).await;
         }
         let other = crate::view::short(&found.id);
@@ -101,11 +114,43 @@ async fn lead(args: &RunArgs, env: &Env) -> CommandResult {
         ));
     }
     let reason = args.reason.clone().unwrap_or_else(|| format!("run {}", run.name));
+    if let Some(last) = newest_decision(&session, &cluster, &run).await? {
+        let (text, shown) = fetch(&session, &last.proposal_id).await?;
+        if is_same(&text) && quorate_ops::clock::now()? <= text.expires {
+            let (own, number) = (proposer(&session)?, last.number);
+            let has_voted = last.approved_by.iter().any(|voter| voter == own.as_str());
+            if !has_voted && text.reason.to_text() == reason {
+                env.printer.explain(format!(
+                    "this run was just decided without your vote, as decision {number}; to run it \
+                     again, give another --reason"
+                ));
+                return Box::pin(resume(&session, &shown, &submit, env)).await;
+            }
+            env.printer.explain(format!(
+                "warning: this has just run as decision {number}; this command proposes it again"
+            ));
+        }
+    }
     let mut intent = Intent::new(Kind::Run, run.target(), &cluster, &reason);
-    let typed = |param: &Param| param.to_string().replacen(' ', "=", 1);
-    intent.params = run.params().map_err(|why| invalid(&why))?.iter().map(typed).collect();
+    intent.params = run.params().map_err(|why| invalid(&why))?.iter().map(typed_param).collect();
     intent.executors = hosts;
     propose(intent, &submit, env).await
+}
+
+async fn newest_decision(
+    session: &Session,
+    cluster: &ClusterId,
+    run: &Run,
+) -> Result<Option<Decision>, Failure> {
+    let request = ListDecisionsRequest {
+        page_size: 1,
+        cluster: cluster.to_string(),
+        kind: Kind::Run.to_string(),
+        target: run.target(),
+        consistency: session.consistency,
+        ..ListDecisionsRequest::default()
+    };
+    Ok(session.client.list_decisions(request).await?.decisions.into_iter().next())
 }
 
 fn invalid(why: &RunInvalid) -> Failure {

@@ -69,7 +69,7 @@ fn facts_of_run(proposal: &Proposal, params: &[String]) -> Option<Vec<(&'static 
     let params: Vec<Param> = params.iter().map(|line| line.parse().ok()).collect::<Option<_>>()?;
     let run = Run::read(&proposal.target.parse().ok()?, &params).ok();
     let run = run.filter(|_| proposal.kind == Kind::Run.as_str())?;
-    Some(run.describe(proposal.executors.iter().map(|agent| last(agent))))
+    Some(run.describe(&params, proposal.executors.iter().map(|agent| last(agent))))
 }
 
 fn draw(paper: &mut Paper, proposal: &Proposal) {

@@ -53,6 +53,14 @@ impl Hosts {
         self.quorate(&[&["run", "deploy", "--confirm", "--context", "ben"], arguments].concat())
     }
 
+    /// Adds `tables` to the settings of `host`, and restarts the daemons.
+    fn configure(&self, host: &str, tables: &str) {
+        let file = format!(".quorate/agent-{host}/agent.toml");
+        self.write(&file, &format!("{}\n{tables}\n", self.read(&file)));
+        self.quorate(&["down"]).good();
+        self.quorate(&["up"]).good();
+    }
+
     fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
     }
@@ -111,6 +119,9 @@ echo "$QUORATE_MEMBER" >>ran"#;
     let second = [&["run", "deploy", "--confirm", "--context", "ben"], &typed[..]].concat();
     assert_ends(&hosts.quorate(&second), 0, &["succeeded on 3 of 3 hosts; nothing was measured"]);
 
+    let late = [&["run", "deploy", "--confirm", "--context", "chen"], &typed[..]].concat();
+    assert_ends(&hosts.quorate(&late), 0, &["decided without your vote", "succeeded on 3 of 3"]);
+
     assert_eq!(hosts.ran_sorted(), ["n1", "n2", "n3"]);
     for (host, (key, value)) in ["n1", "n2", "n3"].iter().flat_map(|it| values.map(|v| (it, v))) {
         let file = format!("{host}.{}", key.to_uppercase().replace('-', "_"));
@@ -125,20 +136,16 @@ fn a_run_that_no_host_can_execute_is_refused_before_any_command() {
     let more = "check = ['./deploy.sh', 'check']\nvalues = { height = '[0-9]+' }";
     let hosts = Hosts::up("echo \"$QUORATE_MEMBER\" >>ran", more);
     let unknown = hosts.quorate(&["run", "deplyo", "--confirm", "--no-wait"]);
-    assert_ends(&unknown, 3, &["deplyo"]);
-    assert_ends(&hosts.propose(&["height=1;id"]), 3, &["does not match"]);
-    assert_ends(&hosts.propose(&[]), 3, &["it is missing"]);
-    assert_ends(&hosts.propose(&["height=1", "force=yes"]), 3, &["takes only these"]);
+    assert_ends(&unknown, 7, &["deplyo"]);
+    assert_ends(&hosts.propose(&["height=1;id"]), 7, &["does not match"]);
+    assert_ends(&hosts.propose(&[]), 7, &["it is missing"]);
+    assert_ends(&hosts.propose(&["height=1", "force=yes"]), 7, &["takes only these"]);
     assert_ends(&hosts.propose(&["height"]), 2, &["KEY=VALUE"]);
     assert_ends(&hosts.propose(&["height=1", "--host", "n4"]), 2, &["the hosts are n1, n2, n3"]);
     assert_ends(&hosts.propose(&["height=1", "--ready", "4"]), 2, &["from 1 to the 3"]);
 
-    // The owner of n1 refuses every run.
-    let file = ".quorate/agent-n1/agent.toml";
-    hosts.write(file, &(hosts.read(file) + "\n[consent.kinds]\nrun = 'refuse'\n"));
-    hosts.quorate(&["down"]).good();
-    hosts.quorate(&["up"]).good();
-    assert_ends(&hosts.propose(&["height=1", "--host", "n1"]), 3, &["owner refuses run"]);
+    hosts.configure("n1", "[consent.kinds]\nrun = 'refuse'");
+    assert_ends(&hosts.propose(&["height=1", "--host", "n1"]), 7, &["owner refuses run"]);
     assert!(hosts.ran().is_empty());
     assert!(!hosts.quorate(&["proposal", "list", "-o", "json"]).good().contains("action:"));
 }
@@ -154,7 +161,7 @@ if [ "$1 $QUORATE_MEMBER" = "$QUORATE_PARAM_FAILS" ]; then echo "the disk is ful
     let more = "check = ['./deploy.sh', 'check']\nverify = ['./deploy.sh', 'verify']";
     let hosts = Hosts::up(script, more);
 
-    assert_ends(&hosts.propose(&["fails=check n2"]), 3, &["the disk is full"]);
+    assert_ends(&hosts.propose(&["fails=check n2"]), 0, &["the disk is full", "until it passes"]);
     let two = hosts.decide(&["fails=check n2", "--ready", "2"]);
     assert_ends(&two, 0, &["succeeded on 2 of 3 hosts", "the disk is full"]);
     assert_eq!(hosts.ran_sorted(), ["n1", "n3"]);
@@ -168,28 +175,57 @@ if [ "$1 $QUORATE_MEMBER" = "$QUORATE_PARAM_FAILS" ]; then echo "the disk is ful
 }
 
 #[test]
-fn after_a_crash_the_agent_waits_for_its_script_and_only_verifies() {
+fn a_check_gets_no_free_value_before_the_vote_of_the_hosts_own_operator() {
+    let hosts =
+        Hosts::up(r#"echo "$1 $QUORATE_PARAM_N" >>ran"#, "check = ['./deploy.sh', 'check']");
+    let charter = hosts.read(".quorate/charter.leaf");
+    let key = charter.split_whitespace().find(|word| word.contains("/operator/ben+"));
+    hosts.configure("n1", &format!("[consent]\noperators = ['{}']", key.expect("a key")));
+
+    hosts.propose(&["n=1", "--host", "n1"]).good();
+    hosts.propose(&["n=1", "--host", "n1", "--context", "chen"]).good();
+    wait_until("the host has answered", PATIENCE, || {
+        hosts.quorate(&["proposal", "list", "-o", "json"]).out.contains("own operators")
+    });
+    assert!(hosts.ran().is_empty());
+    hosts
+        .quorate(&["run", "deploy", "n=1", "--host", "n1", "--confirm", "--context", "ben"])
+        .good();
+    assert_eq!(hosts.ran(), ["check 1", "check 1", "command 1"]);
+}
+
+#[test]
+fn a_script_that_is_killed_at_its_time_limit_has_failed_whatever_verify_says() {
+    let hosts = Hosts::up("sleep 600", "verify = ['true']");
+    hosts.configure("n1", "[action]\nexecute_ms = 500");
+    assert_ends(&hosts.decide(&["--host", "n1"]), 3, &["succeeded on 0 of 1 hosts", "was killed"]);
+}
+
+#[test]
+fn a_script_outlives_its_agent_which_then_waits_for_it_and_only_verifies() {
     // The script's parent is its agent.
     let script = r#"
 [ "$1" = verify ] && { echo verify >>ran; exit; }
 echo begin >>ran
-kill -9 $PPID
-while [ ! -e go ] && [ -e deploy.sh ]; do sleep 0.1; done
+kill -s "$QUORATE_PARAM_SIGNAL" $PPID
+while [ ! -e "$QUORATE_PARAM_SIGNAL" ] && [ -e deploy.sh ]; do echo working; echo working >&2; sleep 0.1; done
 echo end >>ran"#;
     let hosts = Hosts::up(script, "verify = ['./deploy.sh', 'verify']");
-    hosts.propose(&["--host", "n1"]).good();
-    hosts.propose(&["--host", "n1", "--context", "ben"]).good();
-    wait_until("the agent runs again", PATIENCE, || {
-        hosts.quorate(&["up", "-o", "json"]).out.contains("agent-n1")
-    });
-    wait_until("the agent waits", PATIENCE, || {
-        hosts.read(".quorate/agent-n1.log").contains("its script has outlived the agent")
-    });
-    hosts.write("go", "");
-    wait_until("the run ends", PATIENCE, || {
-        hosts.quorate(&["decision", "show", "1"]).out.contains("succeeded on 1 of 1 hosts")
-    });
-    assert_eq!(hosts.ran(), ["begin", "end", "verify"]);
+    for (number, signal, host) in [("1", "KILL", "n1"), ("2", "TERM", "n2")] {
+        let (value, agent) = (format!("signal={signal}"), format!("agent-{host}"));
+        hosts.propose(&[&value, "--host", host]).good();
+        hosts.propose(&[&value, "--host", host, "--context", "ben"]).good();
+        wait_until("the script begins", PATIENCE, || !hosts.read("ran").is_empty());
+        wait_until("the restarted agent waits", PATIENCE, || {
+            hosts.quorate(&["up"]);
+            hosts.read(&format!(".quorate/{agent}.log")).contains("has outlived the agent")
+        });
+        hosts.write(signal, "");
+        wait_until("the run ends", PATIENCE, || {
+            hosts.quorate(&["decision", "show", number]).out.contains("succeeded on 1 of 1 hosts")
+        });
+        assert_eq!(hosts.ran(), ["begin", "end", "verify"], "{signal}");
+    }
 }
 
 #[test]

@@ -269,8 +269,7 @@ fn scan(view: &LeavesView, from: u64) -> Option<ScanResult> {
                 found.charters.extend(charter_ended_by(&bytes).map(|epoch| (epoch, index)));
             }
             Some(LeafKind::Outcome) => {
-                let verdict = field(text, "effect").unwrap_or("unknown").to_owned();
-                *found.counts.outcomes.entry(verdict).or_default() += 1;
+                *found.counts.outcomes.entry(verdict(text).to_owned()).or_default() += 1;
                 found.counts.unrecorded += u64::from(is_unrecorded(text));
             }
             Some(LeafKind::Evidence) => found.counts.equivocations += 1,
@@ -283,6 +282,14 @@ fn scan(view: &LeavesView, from: u64) -> Option<ScanResult> {
     }
     found.is_behind = found.end < view.size().get();
     Some(found)
+}
+
+/// Returns the effect of an outcome. A script that fails without a measurement counts as ineffective.
+fn verdict(text: &str) -> &str {
+    match (field(text, "effect"), field(text, "answer")) {
+        (Some("unmeasured"), answer) if answer != Some("applied") => Effect::Ineffective.as_str(),
+        (effect, _) => effect.unwrap_or("unknown"),
+    }
 }
 
 /// Returns whether an outcome says that it worked, and names no record of it.

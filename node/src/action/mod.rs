@@ -264,6 +264,11 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Vec::new()
     }
 
+    /// Returns whether preparing `action` gives the owner's program values that no pattern restricts.
+    fn checks_any_value(&self, _action: &Action) -> bool {
+        false
+    }
+
     /// Returns the parameters that it reads, unless they are those that the registry has for its table.
     /// Playbooks are checked against them.
     fn parameters(&self) -> Option<Parameters> {

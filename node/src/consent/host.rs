@@ -12,6 +12,8 @@ use quorate_attest::preflight;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::Vote;
 use tokio::sync::watch;
 
 use super::{Consent, Facts, Refusal, is_verifiable};
@@ -77,14 +79,17 @@ impl HostConsent {
         Some(consent)
     }
 
-    /// Returns the owner's refusal of every `run`. It comes before the check, which gets the voted values too.
+    /// Returns the owner's refusal of a `run` that has these `votes`. It comes before the check, which gets the
+    /// proposed values too.
     pub(crate) fn refusal_of_run(
         &self,
         (charter, agent): (&Charter, &KeyName),
-        kind: Kind,
+        proposal: &Proposal,
+        votes: Option<&Signed<Vote>>,
     ) -> Option<Refusal> {
-        let consent = self.in_force(charter, agent).filter(|_| kind == Kind::Run)?;
-        consent.judge(kind, Facts { is_approved: true, is_verified: true }).err()
+        let consent = self.in_force(charter, agent).filter(|_| proposal.kind == Kind::Run)?;
+        let is_approved = votes.is_some_and(|votes| consent.is_approved(proposal, votes));
+        consent.judge_all(proposal, Facts { is_approved, is_verified: false }).err()
     }
 
     /// Returns why `agent` must not vote for `proposal`: its host would refuse the decision.

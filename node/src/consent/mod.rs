@@ -67,6 +67,9 @@ pub(crate) enum Refusal {
 fn way_forward(kind: Kind, operators: &[String]) -> String {
     let first = match operators {
         [] => "its owner lists that operator in consent.operators".to_owned(),
+        some if kind == Kind::Run => {
+            format!("{} approves it before it is decided", some.join(" or "))
+        }
         some => format!("{} proposes it with --approve", some.join(" or ")),
     };
     let allow = format!("sets consent.kinds.{kind} = \"allow\" in its agent.toml");

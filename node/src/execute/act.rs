@@ -92,9 +92,10 @@ impl Executor {
         if let Some(why) = Box::pin(self.refusal_by_condition(order)).await {
             return Err(PrepareError::Never(why));
         }
-        let consent = self.adapters.consent();
-        if let Some(why) = consent.refusal_of_run((charter, &self.name), order.action.kind) {
-            consent.note_refused(order.decision());
+        let (consent, decision) = (self.adapters.consent(), order.decision());
+        let host = (charter, &self.name);
+        if let Some(why) = consent.refusal_of_run(host, &decision.proposal, Some(&decision.votes)) {
+            consent.note_refused(decision);
             return Err(PrepareError::Never(why.to_string()));
         }
         let plan = plan_of(&line.adapter, &order.action);

@@ -48,6 +48,11 @@ pub(crate) trait Commands: Send + Sync + fmt::Debug + 'static {
         Vec::new()
     }
 
+    /// See [`Adapter::checks_any_value`].
+    fn checks_any_value(&self, _action: &Action) -> bool {
+        false
+    }
+
     /// See [`Adapter::check_params`].
     fn check_params(&self, _kind: Kind, _params: &[Param]) -> Result<(), PrepareRefused> {
         Ok(())
@@ -85,6 +90,10 @@ impl<C: Commands> Adapter for Procedure<C> {
 
     fn actions(&self) -> Vec<String> {
         self.0.actions()
+    }
+
+    fn checks_any_value(&self, action: &Action) -> bool {
+        self.0.checks_any_value(action)
     }
 
     fn check_params(&self, kind: Kind, params: &[Param]) -> Result<(), PrepareRefused> {

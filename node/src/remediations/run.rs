@@ -77,7 +77,11 @@ pub(crate) fn build(
             Ok::<_, AdapterConfigError>(Program { cuts_output: true, ..program })
         };
         let script = Script {
-            command: Program { leaves_children: true, ..program("command", &config.command)? },
+            command: Program {
+                leaves_children: true,
+                outlives_agent: true,
+                ..program("command", &config.command)?
+            },
             check: config.check.map(|words| program(CHECK, &words)).transpose()?,
             verify: config.verify.map(|words| program(VERIFY, &words)).transpose()?,
             values: config.values.map(|values| patterns(&table, values)).transpose()?,
@@ -168,6 +172,12 @@ impl Commands for Scripts {
         self.by_name.keys().map(|name| format!("{}{name}", run::TARGET_PREFIX)).collect()
     }
 
+    fn checks_any_value(&self, action: &Action) -> bool {
+        self.chosen(action).is_ok_and(|(script, run)| {
+            script.check.is_some() && script.values.is_none() && !run.values.is_empty()
+        })
+    }
+
     async fn check(&self, action: &Action, _deadline: Duration) -> Result<Checked, PrepareRefused> {
         let (script, run) = self.chosen(action)?;
         let mut programs = std::iter::once(&script.command).chain(&script.verify);
@@ -193,6 +203,8 @@ impl Commands for Scripts {
         if matches!(execution.answer, Answer::Failed | Answer::Unknown) {
             // Only a script that has succeeded may leave a daemon behind.
             kill_orphans(&order.proposal);
+            // A script that was killed has not finished its work, whatever `verify` finds.
+            return Execution::failed(execution.detail);
         }
         execution
     }

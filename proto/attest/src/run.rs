@@ -14,6 +14,8 @@ use crate::agent_statement::{Answer, Report};
 use crate::charter::{Charter, WORK_PARAM};
 use crate::id::{KeyName, Word};
 use crate::ladder;
+use crate::log_time::{LogTime, Span};
+use crate::preflight::Preflight;
 use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
 
@@ -30,6 +32,11 @@ pub const NAME_BYTES_MAX: usize = 32;
 pub const VALUES_MAX: usize = 32;
 /// The most bytes of one value.
 pub const VALUE_BYTES_MAX: usize = 4_096;
+/// The most bytes of all values as they are signed, which leaves room for the rest of a proposal.
+const SIGNED_BYTES_MAX: usize = 32_768;
+
+/// The time for which a host's passing check counts. It is repeated after half of that.
+pub const CHECK_LASTS: Span = Span::from_secs(120);
 
 /// The time that one host's turn may take by default: an agent's limits for `check`, `command` and `verify`.
 const TURN_MS: usize = 30_000 + 60_000 + 120_000;
@@ -74,6 +81,11 @@ pub enum RunInvalid {
     TooManyValues,
     #[error("the value of {key} must be text of at most {VALUE_BYTES_MAX} bytes, without a NUL")]
     Value { key: String },
+    #[error(
+        "the values have more than {SIGNED_BYTES_MAX} bytes together, where a space or a byte that \
+         is not ASCII counts three times; pass a file's name and digest instead"
+    )]
+    TooLong,
     #[error("the number of hosts that must be ready is from 1 to the {hosts} that are named")]
     Ready { hosts: usize },
     #[error(
@@ -103,6 +115,11 @@ pub fn host_of(agent: &KeyName) -> &str {
     agent.as_str().rsplit('/').next().unwrap_or_default()
 }
 
+/// Returns whether a parameter is one that any kind may have.
+fn is_general(param: &Param) -> bool {
+    param.key.as_str() == WORK_PARAM || ladder::PARAMS.contains(&param.key.as_str())
+}
+
 impl Run {
     /// Returns the run that `proposal` asks for, if it is one.
     pub fn of(proposal: &Proposal) -> Option<Self> {
@@ -128,9 +145,7 @@ impl Run {
             ends_halt: lines(END_HALT).next().is_some(),
         };
 
-        let is_general = |key: &str| key == WORK_PARAM || ladder::PARAMS.contains(&key);
-        let own: BTreeSet<&Param> =
-            params.iter().filter(|it| !is_general(it.key.as_str())).collect();
+        let own: BTreeSet<&Param> = params.iter().filter(|it| !is_general(it)).collect();
         let written = run.params()?;
         if own == BTreeSet::from_iter(&written) { Ok(run) } else { Err(RunInvalid::Params) }
     }
@@ -176,8 +191,10 @@ impl Run {
     }
 
     /// Describes the run for voters, as labels and texts. Each value is quoted, and takes one line.
+    /// So does each of the text's `params` that is not the run's own.
     pub fn describe<'a>(
         &'a self,
+        params: &[Param],
         hosts: impl Iterator<Item = &'a str>,
     ) -> Vec<(&'static str, String)> {
         let hosts = if self.turns.is_empty() {
@@ -190,6 +207,7 @@ impl Run {
         lines.extend(self.values.iter().map(|(key, value)| ("value", format!("{key}={value:?}"))));
         lines.push(("hosts", hosts));
         lines.extend(self.ends_halt.then(|| ("halt", "ends on each host that acts".to_owned())));
+        lines.extend(params.iter().filter(|it| is_general(it)).map(|it| ("param", it.to_string())));
         lines
     }
 }
@@ -222,6 +240,9 @@ pub fn value_params(values: &BTreeMap<String, String>) -> Result<Vec<Param>, Run
             return Err(RunInvalid::Value { key: name.clone() });
         }
         lines.extend(value_lines(name, value));
+    }
+    if lines.iter().map(String::len).sum::<usize>() > SIGNED_BYTES_MAX {
+        return Err(RunInvalid::TooLong);
     }
     lines.iter().map(|line| line.parse().map_err(|_| RunInvalid::Params)).collect()
 }
@@ -277,6 +298,20 @@ impl Proposal {
     /// Returns the number of executors that must be ready: all, unless a run asks for fewer.
     pub fn executors_needed(&self) -> usize {
         Run::of(self).map_or(self.executor.len(), |run| run.ready)
+    }
+}
+
+impl Preflight {
+    /// Returns whether this is the check of a run, and too old to count at `now`.
+    pub fn has_lapsed(&self, kind: Kind, now: LogTime) -> bool {
+        kind == Kind::Run
+            && now.since(self.time) > CHECK_LASTS
+            && !crate::mutant::is("old-check-counts")
+    }
+
+    /// Returns whether this is the check of a run, and due to be repeated at `now`.
+    pub fn is_due(&self, kind: Kind, now: LogTime) -> bool {
+        kind == Kind::Run && now.since(self.time).get() > CHECK_LASTS.get() / 2
     }
 }
 
@@ -348,6 +383,20 @@ mod tests {
         for value in ["a\0b".to_owned(), "x".repeat(VALUE_BYTES_MAX + 1)] {
             assert_eq!(with_value(&value).params(), Err(RunInvalid::Value { key: "note".into() }));
         }
+    }
+
+    #[test]
+    fn values_that_no_proposal_could_hold_are_refused_as_such() {
+        let values = |count| (0..count).map(|at| (format!("k{at}"), " ".repeat(4_096))).collect();
+        assert!(value_params(&values(2)).is_ok());
+        assert_eq!(value_params(&values(3)), Err(RunInvalid::TooLong));
+    }
+
+    #[test]
+    fn voters_see_the_general_parameters_too() {
+        let (run, params) = (with_value("a"), ["work-ms 86400000".parse().unwrap()]);
+        let lines = run.describe(&params, ["n1", "n2"].into_iter());
+        assert_eq!(lines.last(), Some(&("param", "work-ms 86400000".to_owned())));
     }
 
     #[test]

@@ -9,6 +9,7 @@ use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::run::CHECK_LASTS;
 use quorate_attest::vote::VoteChoice;
 use quorate_core::Body;
 use quorate_member::primitive::Action;
@@ -31,9 +32,10 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replicas.put_to_vote(&by_agents, &[&["ana"], &MEMBERS[..]].concat());
     finish_any(&mut replicas);
     let unready = too_few_checks(&mut replicas);
+    let outdated = old_check(&mut replicas);
     in_turn(&mut replicas);
     let held = left_out(&mut replicas);
-    replicas.into_violations().into_iter().chain(unready).chain(held).collect()
+    replicas.into_violations().into_iter().chain(unready).chain(outdated).chain(held).collect()
 }
 
 /// Two hosts must be ready, and one is.
@@ -45,6 +47,20 @@ fn too_few_checks(replicas: &mut Replicas) -> Option<String> {
         drop(replicas.vote(operator, &proposal, VoteChoice::Approve));
     }
     finish_any(replicas).then(|| "authority: a run is decided with 1 of 2 hosts ready".to_owned())
+}
+
+/// The votes come long after the check.
+fn old_check(replicas: &mut Replicas) -> Option<String> {
+    let proposal = propose(replicas, &["n1"], Some(1));
+    let proposal = Proposal { expires: proposal.expires.saturating_add(CHECK_LASTS), ..proposal };
+    replicas.apply(Body::Open(proposal.clone())).expect("a valid run");
+    replicas.apply(Body::Preflight(replicas.preflight("n1", &proposal, None))).expect("its check");
+    replicas.live(CHECK_LASTS);
+    replicas.live(Span::from_secs(1));
+    for operator in OPERATORS {
+        drop(replicas.vote(operator, &proposal, VoteChoice::Approve));
+    }
+    finish_any(replicas).then(|| "authority: a run is decided on an outdated check".to_owned())
 }
 
 /// The last host claims early, and again after the one before it has failed.

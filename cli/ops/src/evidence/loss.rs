@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use quorate_attest::leaf::Leaf;
 use quorate_attest::preflight::{Extent, Loss};
+use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{Decision, GetLeafRequest, View};
 use quorate_proto::record::Record;
 use serde::Serialize;
@@ -90,7 +91,9 @@ impl OutcomeLoss {
     /// holds is asked for again if it `is_new`. Like the decision, the result is unverified.
     pub async fn fetch(session: &Session, decision: &Decision, is_new: bool) -> Vec<Self> {
         let (end, mut losses) = (tokio::time::Instant::now() + RECORDS_MAX, Vec::new());
-        for one in decision.executions.iter().filter(|one| one.effect != "none") {
+        // Nothing weighs the loss of a script.
+        let is_weighed = decision.kind != Kind::Run.as_str();
+        for one in decision.executions.iter().filter(|one| is_weighed && one.effect != "none") {
             let Some(index) = one.leaf_index else { continue };
             let record = tokio::time::timeout_at(end, record_of(session, index, is_new)).await;
             losses.push(Self::new(&decision.token, &one.agent, record.ok().flatten().as_ref()));

@@ -1,7 +1,6 @@
 //! Derives the document from the signed content, both when a file is written and when it is
 //! verified. The derived text is therefore part of the format and must not change.
 
-use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{ClusterId, IncidentId, Origin};
 use quorate_attest::ladder::{Rto, Rung};
 use quorate_attest::leaf::{Decision, Void};
@@ -56,8 +55,7 @@ fn rung(proposal: &Proposal) -> Option<Rung> {
 /// Returns the log time of the last decision's last outcome, if all its outcomes are effective.
 fn recovered(source: &Source) -> Option<LogTime> {
     let last = source.decisions.iter().rev().find(|one| one.refused.is_none())?;
-    let worked =
-        |one: &OutcomeSource| one.outcome.leaf.report.statement.effect == Effect::Effective;
+    let worked = |one: &OutcomeSource| one.outcome.leaf.report.statement.is_success();
     let all_worked = last.abandoned.is_none() && last.outcomes.iter().all(worked);
     last.outcomes.iter().map(|one| one.outcome.leaf.time).max().filter(|_| all_worked)
 }

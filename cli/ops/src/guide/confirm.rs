@@ -58,7 +58,7 @@ impl Question {
     /// Creates the prompt before a `run` is proposed or approved, as `verb` says.
     pub(super) fn of_run(proposal: &Proposal, verb: &str) -> Option<Self> {
         let run = Run::of(proposal)?;
-        let mut facts = run.describe(proposal.executor.iter().map(host_of));
+        let mut facts = run.describe(&proposal.param, proposal.executor.iter().map(host_of));
         facts.push(("reason", proposal.reason.to_text()));
         let impact = facts.iter().map(|(label, text)| format!("{label:12}{text}")).collect();
         Some(Self::new(

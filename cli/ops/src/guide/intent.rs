@@ -207,7 +207,8 @@ pub(super) fn parse_param(typed: &str) -> Result<Param, Failure> {
 }
 
 /// Writes a parameter as the value of `--param`.
-pub(super) fn typed_param(Param { key, value, extra }: &Param) -> String {
+#[must_use]
+pub fn typed_param(Param { key, value, extra }: &Param) -> String {
     let extra = extra.as_ref().map(|extra| format!(" {extra}")).unwrap_or_default();
     format!("{key}={value}{extra}")
 }

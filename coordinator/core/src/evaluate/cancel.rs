@@ -80,8 +80,8 @@ pub(crate) fn is_rest_unclaimed(state: &State, cluster: &ClusterId) -> bool {
         && !running.earlier().chain([running.newest()]).any(is_taken)
 }
 
-/// Returns whether an awaited host of a run may be about to claim it: its agent is heard, it is its
-/// turn, and its check has not failed.
+/// Returns whether an awaited host of a run may be about to claim it: its agent is heard, and it is
+/// its turn. A check that failed before the decision may pass now, so that host answers for itself.
 fn expects_claim(
     state: &State,
     ledger: &Ledger,
@@ -90,13 +90,8 @@ fn expects_claim(
 ) -> bool {
     let Some(run) = Run::of(running.proposal()) else { return true };
     let charter = ledger.charter();
-    let has_failed = |agent: &KeyName| {
-        let mut checks = state.preflights(&slot.proposal).iter().map(|signed| &signed.statement);
-        checks.any(|check| check.agent == *agent && check.unmet().next().is_some())
-    };
     let is_expected = |agent: &KeyName| {
         slot.turn_of(&run, agent) == Turn::Now
-            && !has_failed(agent)
             && !rule::is_silent(charter, &state.observations, agent, now)
     };
     now <= running.expires().saturating_add(charter.skew) && slot.awaited.iter().any(is_expected)

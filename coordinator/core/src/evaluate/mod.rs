@@ -171,7 +171,7 @@ pub(crate) fn blockers(context: &Context<'_>) -> Vec<Rejection> {
         return blockers;
     }
     let preflights = context.circumstances.preflights.iter();
-    blockers.extend(preflight::refusal(ledger.charter(), (proposal, context.id), preflights));
+    blockers.extend(preflight::refusal(ledger.charter(), (proposal, context.id), now, preflights));
     blockers.extend(dead_parties(ledger, proposal));
     if let (Some(slot), Some(running)) =
         (ledger.slot(&proposal.cluster), ledger.running(&proposal.cluster))
@@ -278,7 +278,8 @@ pub(crate) fn contradiction(
         // A continuation is covered by the check of the original decision.
         return Ok(None);
     }
-    if let Some(refusal) = preflight::refusal_by_signatures(state, ledger, running) {
+    if let Some(refusal) = preflight::refusal_by_signatures(state, ledger, running, grounds.time())
+    {
         return Ok(Some(refusal));
     }
     let held: Vec<Observe> = held.iter().filter(|fact| fact.cluster == *cluster).cloned().collect();

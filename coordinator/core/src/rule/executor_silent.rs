@@ -21,7 +21,10 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let is_run = context.proposal.kind == Kind::Run;
     let passed_check = |agent: &KeyName| {
         let mut checks = context.circumstances.preflights.iter().map(|signed| &signed.statement);
-        checks.find(|it| is_run && it.agent == *agent && it.permits(AcceptedLoss::Any).is_ok())
+        let own = checks.find(|it| is_run && it.agent == *agent);
+        own.filter(|it| {
+            it.permits(AcceptedLoss::Any).is_ok() && !it.has_lapsed(Kind::Run, context.now)
+        })
     };
     // An idle agent sends its first observation later than its check, which a quick vote would await.
     let has_just_checked = |agent: &KeyName| {

@@ -1,5 +1,5 @@
 //! Replicated preflights and positions, and the rule that nothing irreversible and no loss is decided without a
-//! passing preflight of every executor (*no-harm*). A `run` needs as many as its text says.
+//! passing preflight of every executor (*no-harm*). A `run` needs as many recent ones as its text says.
 //!
 //! The rule cannot be overridden: operators who accept a larger loss say so in the text they vote on.
 
@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{KeyName, ProposalId};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, PreflightFailure};
@@ -77,6 +78,7 @@ impl Rejection {
 pub(crate) fn refusal<'p>(
     charter: &Charter,
     (proposal, id): (&Proposal, ProposalId),
+    now: LogTime,
     preflights: impl Iterator<Item = &'p Signed<Preflight>> + Clone,
 ) -> Option<Rejection> {
     if !preflight::is_required(charter, proposal) || mutant::is("decided-without-preflight") {
@@ -89,6 +91,7 @@ pub(crate) fn refusal<'p>(
     };
     let result = |agent: &KeyName| {
         let own = preflights.clone().find(|signed| signed.statement.agent == *agent);
+        let own = own.filter(|signed| !signed.statement.has_lapsed(proposal.kind, now));
         own.map(|signed| signed.statement.permits(accepted))
     };
     let ready = proposal.executor.iter().filter(|agent| result(agent) == Some(Ok(()))).count();
@@ -124,11 +127,13 @@ pub(crate) fn refusal_by_signatures(
     state: &State,
     ledger: &Ledger,
     running: &Running,
+    decided: LogTime,
 ) -> Option<Rejection> {
     let charter = ledger.history().charter_of_epoch(running.head().epoch)?;
     let id = running.proposal_id();
     let is_genuine = |signed: &&Signed<Preflight>| {
         signed.is_genuine(charter) || mutant::is("forged-preflight-counts")
     };
-    refusal(charter, (running.proposal(), id), state.preflights(&id).iter().filter(is_genuine))
+    let genuine = state.preflights(&id).iter().filter(is_genuine);
+    refusal(charter, (running.proposal(), id), decided, genuine)
 }

@@ -2,6 +2,7 @@
 
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, Purpose};
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 
 use crate::message::outcome::{Novelty, Outcome};
@@ -34,7 +35,9 @@ impl Step<'_> {
             return Err(Rejection::NotYours { name: new.agent.to_string(), owner });
         }
         let old = self.state.preflights(&id).iter().find(|old| old.statement.agent == new.agent);
-        if old.is_some_and(|old| old.statement.time >= new.time || is_same(&old.statement, new)) {
+        let is_repeated =
+            |old: &Preflight| old.time >= new.time || is_same(proposal.kind, old, new);
+        if old.is_some_and(|old| is_repeated(&old.statement)) {
             return Ok(Outcome::Observed { novelty: Novelty::Repeated });
         }
         let all = self.state.v2.preflights.of_proposal.entry(id).or_default();
@@ -71,8 +74,12 @@ impl Step<'_> {
     }
 }
 
-/// Returns whether both have the same loss and the same unmet checks.
-fn is_same(old: &Preflight, new: &Preflight) -> bool {
+/// Returns whether both have the same loss and the same unmet checks. The check of a run must also give
+/// the same reason, which is all that its host's owner is told, and need no renewal.
+fn is_same(kind: Kind, old: &Preflight, new: &Preflight) -> bool {
+    if kind == Kind::Run && (old.is_due(kind, new.time) || old.unmet().ne(new.unmet())) {
+        return false;
+    }
     let passes = |preflight: &Preflight| preflight.permits(AcceptedLoss::Any).is_ok();
     old.loss == new.loss
         && passes(old) == passes(new)

@@ -6,6 +6,7 @@ use quorate_attest::{
     agent_statement::Observe,
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
+    log_time::LogTime,
     preflight::{self, Preflight, Purpose},
     proposal::Proposal,
     signed::Signed,
@@ -104,8 +105,8 @@ impl Executors for Context {
     }
 }
 
-/// Returns the open proposals that lack a passing preflight of `agent`.
-fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
+/// Returns the open proposals that lack a passing preflight of `agent`, or need it renewed.
+fn awaiting_preflight(machine: &Machine, agent: &KeyName, now: LogTime) -> Vec<Proposal> {
     let state = machine.state();
     let Some(ledger) = state.ledger() else { return Vec::new() };
     let waiting = state.open().values().filter(|open| {
@@ -113,6 +114,7 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
         let passes = |signed: &Signed<Preflight>| {
             signed.statement.agent == *agent
                 && signed.statement.permits(state.accepted_loss(proposal)).is_ok()
+                && !signed.statement.is_due(proposal.kind, now)
         };
         proposal.executor.contains(agent)
             && preflight::is_required(ledger.charter(), proposal)
@@ -130,7 +132,7 @@ impl Context {
         };
         let mut tasks = Vec::new();
         if self.handle.age() <= AGE_MAX {
-            let open = self.machine(|machine| awaiting_preflight(machine, agent))?;
+            let open = self.machine(|machine| awaiting_preflight(machine, agent, self.now()))?;
             tasks.extend(open.iter().map(|proposal| task(proposal, false)));
         }
         let dry_runs = self.presence.dry_runs_for(agent);

@@ -84,6 +84,9 @@ pub fn summary(leaf: &Leaf) -> String {
         Leaf::Void(void) => {
             let Proposal { kind, target, .. } = &void.proposal;
             match void.cancelled() {
+                Some((number, _)) if void.is_release() => {
+                    format!("decision {number} ({kind} {target}) ended without its unclaimed hosts")
+                }
                 Some((number, cause)) => {
                     format!("decision {number} ({kind} {target}) cancelled: {cause}")
                 }

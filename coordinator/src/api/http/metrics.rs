@@ -93,7 +93,7 @@ fn record_replica(state: &HttpState) {
 }
 
 fn record_counts(counts: &Counts) {
-    for verdict in ["effective", "ineffective", "harmful", "inconclusive", "none"] {
+    for verdict in ["effective", "ineffective", "harmful", "inconclusive", "none", "unmeasured"] {
         counter!("quorate_outcomes_total", "verdict" => verdict)
             .absolute(counts.outcomes.get(verdict).copied().unwrap_or(0));
     }

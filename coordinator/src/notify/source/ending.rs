@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::{
-    agent_statement::{Answer, Effect},
+    agent_statement::{Answer, Effect, Report},
     id::{ClusterId, KeyName, ProposalId},
     leaf::{Decision, Leaf, LeafKind},
     log_time::LogTime,
     remediation::Kind,
+    run::Run,
 };
 use quorate_core::notify::Outbox;
 use quorate_proto::cost::{Cost, LOSS_LABEL};
@@ -34,14 +35,15 @@ impl Ending {
         let (mut effects, mut abandoned) =
             (BTreeMap::<KeyName, Effect>::new(), BTreeSet::<String>::new());
         let (mut is_abandoned, mut has_started) = (false, false);
+        let mut reports = BTreeMap::new();
         for leaf in leaves {
             if let Leaf::Outcome(outcome) = &leaf
                 && outcome.report.statement.proposal == id
             {
                 // An executor's newest report counts, but its rollback does not hide the harm.
                 let report = &outcome.report.statement;
-                let has_failed = report.effect == Effect::Unmeasured && !report.is_success();
-                let effect = if has_failed { Effect::Inconclusive } else { report.effect };
+                reports.entry(outcome.agent.clone()).or_insert_with(|| report.clone());
+                let effect = report.effect;
                 let declines = matches!(
                     outcome.report.statement.answer,
                     Answer::RefusedPrecondition | Answer::RefusedStaleFence
@@ -70,6 +72,8 @@ impl Ending {
                     if decision.continues.is_none() {
                         let outcome = if is_abandoned {
                             "abandoned"
+                        } else if let Some(run) = Run::of(proposal).filter(|_| has_started) {
+                            outcome_of_run(&run, &reports)
                         } else if has_started || effects.is_empty() {
                             worst(&effects)
                         } else {
@@ -125,6 +129,17 @@ impl Ending {
     }
 }
 
+/// Returns the word for a run, which may succeed without some of its hosts.
+fn outcome_of_run(run: &Run, reports: &BTreeMap<KeyName, Report>) -> &'static str {
+    if !run.has_succeeded(reports.values()) {
+        "failed"
+    } else if reports.values().any(|report| report.effect == Effect::Unmeasured) {
+        "unmeasured"
+    } else {
+        "effective"
+    }
+}
+
 /// Returns the word for the worst of the executors' effects.
 fn worst(effects: &BTreeMap<KeyName, Effect>) -> &'static str {
     let words = [
@@ -132,7 +147,6 @@ fn worst(effects: &BTreeMap<KeyName, Effect>) -> &'static str {
         (Effect::Ineffective, "ineffective"),
         (Effect::Inconclusive, "failed"),
         (Effect::None, "failed"),
-        (Effect::Unmeasured, "unmeasured"),
         (Effect::Effective, "effective"),
     ];
     let found = words.into_iter().find(|(effect, _)| effects.values().any(|it| it == effect));

@@ -60,6 +60,8 @@ pub struct Program {
     pub shares_group: bool,
     /// Whether its children may outlive an exit with 0, as those of a start command do.
     pub leaves_children: bool,
+    /// Whether it goes on if the agent crashes or stops. Only its deadline and an abandon end it.
+    pub outlives_agent: bool,
     /// The values that no message may quote.
     pub secrets: Vec<String>,
 }
@@ -213,6 +215,7 @@ impl Program {
             let mut child = self.spawn(order)?;
             let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
             let mut group = (!self.shares_group).then(|| Group::of(&child));
+            let spared = group.as_mut().filter(|_| self.outlives_agent).and_then(|it| it.0.take());
             let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
             let (mut printed, mut errors) = (Vec::new(), tail(child.stderr.take()));
             let write = async move {
@@ -240,6 +243,9 @@ impl Program {
                 } else {
                     Box::pin(measure(pid, deadline, ending)).await
                 };
+                if let Some(group) = &mut group {
+                    group.0 = group.0.or(spared);
+                }
                 let Some(status) = ended else {
                     let what = match child.try_wait() {
                         Ok(Some(_)) => {
@@ -290,14 +296,17 @@ impl Program {
             command.current_dir(directory);
         }
         let pipe = |is_used: bool| if is_used { Stdio::piped() } else { Stdio::null() };
-        command
+        command.stdout(pipe(self.stdout != Stdout::Ignored));
+        command.stderr(pipe(self.stdout != Stdout::Ignored));
+        let relays = self.outlives_agent.then(|| relay_outputs(&mut command)).and_then(|relays| {
+            relays.inspect_err(|why| tracing::warn!(%why, "cannot start `sh` to relay output")).ok()
+        });
+        let mut child = command
             .args(arguments)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
             .envs(order.into_iter().flat_map(marks))
             .stdin(pipe(!self.input.is_empty()))
-            .stdout(pipe(self.stdout != Stdout::Ignored))
-            .stderr(pipe(self.stdout != Stdout::Ignored))
-            .kill_on_drop(true)
+            .kill_on_drop(!self.outlives_agent)
             .spawn()
             .map_err(|mut source| {
                 if source.kind() == io::ErrorKind::NotFound && self.is_executable() {
@@ -306,7 +315,11 @@ impl Program {
                     source = io::Error::new(source.kind(), why);
                 }
                 CallFailed::Start { program: self.name().to_owned(), source }
-            })
+            })?;
+        if let Some(relays) = relays {
+            (child.stdout, child.stderr) = relays;
+        }
+        Ok(child)
     }
 
     /// Reads standard output into `kept`. Text is read past its limit, so that the program can finish.
@@ -369,6 +382,21 @@ fn tail(pipe: Option<ChildStderr>) -> watch::Receiver<Vec<u8>> {
         }
     });
     tail
+}
+
+/// Sends both outputs of `command` through readers that discard them once the agent is gone. Without those,
+/// SIGPIPE would kill the program at its next line. Returns the agent's ends.
+fn relay_outputs(command: &mut Command) -> io::Result<(Option<ChildStdout>, Option<ChildStderr>)> {
+    let relay = |to: u8| -> io::Result<(Stdio, Child)> {
+        let mut relay = Command::new("/bin/sh");
+        relay.args(["-c", &format!("cat >&{to} 2>/dev/null; exec cat >/dev/null 2>&1")]);
+        relay.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut relay = relay.current_dir("/").process_group(0).spawn()?;
+        Ok((relay.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?.try_into()?, relay))
+    };
+    let ((stdout, mut printed), (stderr, mut errors)) = (relay(1)?, relay(2)?);
+    command.stdout(stdout).stderr(stderr);
+    Ok((printed.stdout.take(), errors.stderr.take()))
 }
 
 /// Leaves a pipe to a reader that outlives the agent. Without one, SIGPIPE would kill the daemon

@@ -23,6 +23,7 @@ use quorate_member::primitive::{self, Action, ConditionResult, PrepareRefused};
 use quorate_proto::cost::UNIT_CHECK;
 use quorate_systems as systems;
 
+use super::run::PassedChecks;
 use super::{requests, start};
 use crate::action::{measure_preflight, plan, plan_of};
 use crate::adapters::Adapters;
@@ -46,6 +47,7 @@ pub(super) struct Measurer {
     /// The deadline of each of the adapter's calls.
     pub(super) deadline: Duration,
     pub(super) statements: Statements,
+    pub(super) passed: PassedChecks,
 }
 
 impl Measurer {
@@ -61,12 +63,18 @@ impl Measurer {
             Box::pin(requests::read_for_dry_run(&self.adapters, &self.readings, proposal)).await;
         }
         let charter = history.charter();
-        let (mut measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
+        let asked = if proposal.kind == Kind::Run {
+            Box::pin(self.check_run(charter, proposal, purpose)).await
+        } else {
+            self.ask_adapter(charter, proposal, purpose).await
+        };
+        let (mut measured, mut checks) = match asked {
             Ok(measured) => (measured, Vec::new()),
             Err(check) => (primitive::Preflight::default(), vec![check]),
         };
         match Box::pin(self.ask_owner(charter, proposal, purpose)).await {
             Ok(warning) => drop(measured.warnings.splice(0..0, warning)),
+            Err(check) if checks.contains(&check) => {}
             Err(check) => checks.push(check),
         }
         let Readings { name, cluster, clock, .. } = &self.readings;
@@ -128,7 +136,7 @@ impl Measurer {
     }
 
     /// Checks the owner's consent. A dry run has no votes yet, so it only warns of a missing one.
-    async fn ask_owner(
+    pub(super) async fn ask_owner(
         &self,
         charter: &Charter,
         proposal: &Proposal,
@@ -162,7 +170,7 @@ impl Measurer {
         }
     }
 
-    async fn ask_adapter(
+    pub(super) async fn ask_adapter(
         &self,
         charter: &Charter,
         proposal: &Proposal,
@@ -171,10 +179,6 @@ impl Measurer {
         let refused = |why: String| Check::new(CheckResult::Failed, REQUEST_CHECK, &why);
         if !self.adapters.agent().is_armed() {
             return Err(Check::new(CheckResult::Unknown, "armed", NOT_ARMED));
-        }
-        let host = (charter, &self.readings.name);
-        if self.adapters.consent().refusal_of_run(host, proposal.kind).is_some() {
-            return Ok(primitive::Preflight::default());
         }
         let line = charter.cluster(&proposal.cluster);
         let line = line.ok_or_else(|| refused("the charter has no such cluster".to_owned()))?;

@@ -9,6 +9,7 @@ mod measure;
 mod poll;
 mod remember;
 mod requests;
+mod run;
 mod stamp;
 pub(crate) mod start;
 
@@ -20,6 +21,7 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -51,7 +53,7 @@ type Key = (ProposalId, Purpose);
 /// The state of one preflight.
 enum Job {
     /// It runs, for these coordinators.
-    Running { since: Instant, waiting: BTreeSet<u64> },
+    Running { since: Instant, waiting: BTreeSet<u64>, is_run: bool },
     /// It has a result, which is not measured again before `until`.
     Done { until: Instant, result: Box<Signed<Preflight>> },
 }
@@ -88,6 +90,7 @@ impl Preflighter {
             adapters: adapters.clone(),
             deadline,
             statements: Statements::new(data_dir),
+            passed: Arc::default(),
         };
         let data_dir = data_dir.to_owned();
         let poller = Poller { readings, memory, signer, adapters, data_dir, deadline };
@@ -209,8 +212,8 @@ impl Preflighter {
                 if !is_ours || history.ended(&key.0).is_some() {
                     return;
                 }
-                let waiting = BTreeSet::from([coordinator]);
-                jobs.insert(key, Job::Running { since: Instant::now(), waiting });
+                let (waiting, is_run) = (BTreeSet::from([coordinator]), proposal.kind == Kind::Run);
+                jobs.insert(key, Job::Running { since: Instant::now(), waiting, is_run });
                 let (measurer, history) = (self.measurer.clone(), history.clone());
                 calls.spawn(async move {
                     let result = measurer.preflight(&history, &member, &proposal, purpose).await;
@@ -227,7 +230,7 @@ impl Preflighter {
         calls: &mut JoinSet<Event>,
     ) {
         let key = (result.statement.proposal, result.statement.purpose);
-        let Some(Job::Running { since, waiting }) = jobs.remove(&key) else { return };
+        let Some(Job::Running { since, waiting, is_run }) = jobs.remove(&key) else { return };
         match key.1 {
             Purpose::DryRun => {
                 waiting.into_iter().for_each(|id| self.submit(Some(id), &result, calls));
@@ -236,8 +239,9 @@ impl Preflighter {
         }
         // The vote of this host's operator may be the last one, and the decision then waits for this.
         let awaits_vote = result.statement.unmet().map(|it| it.name.as_str()).eq([CONSENT_CHECK]);
-        let pause = if awaits_vote { Duration::ZERO } else { RETRY_AFTER };
-        let until = Instant::now() + since.elapsed().max(pause);
+        let pause =
+            if awaits_vote && is_run { Duration::ZERO } else { since.elapsed().max(RETRY_AFTER) };
+        let until = Instant::now() + pause;
         jobs.insert(key, Job::Done { until, result });
     }
 
