@@ -5,13 +5,13 @@ use std::{collections::BTreeMap, sync::Arc};
 use quorate_attest::{
     agent_statement::{FactKind, Observe},
     chain_facts::VotingPower,
-    charter::AgentLine,
+    charter::{AgentLine, ClusterLine},
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
     number::LeafIndex,
     reading::{ClusterHealth, ClusterReport, HaltReport, MemberReport, Seat},
     remediation::Kind,
-    run, shell,
+    shell,
     signed::Signed,
     start::{DECLARE_WORD, HAS_RUN_WORD, StartKind},
 };
@@ -132,8 +132,7 @@ impl Sources<'_> {
 
         let mut report = ClusterReport::new(cluster.clone(), members, self.now);
         report.quorum = charter.quorum_kind(cluster);
-        report.guards_nothing =
-            charter.cluster(cluster).is_some_and(|line| line.adapter.as_str() == run::ADAPTER);
+        report.guards_nothing = charter.cluster(cluster).is_some_and(ClusterLine::guards_nothing);
         report.declares = words.contains(&DECLARE_WORD) || survivor.is_some();
         report.needs_first_start = words.contains(&StartKind::First.as_str());
         report.needs_cold_start = words.contains(&StartKind::Cold.as_str());
