@@ -47,7 +47,7 @@ checks() {
     (cd org1/agent && QUORATE_PARAM_HEIGHT=$1 QUORATE_PARAM_STATE=$2 QUORATE_PARAM_PROGRAM=$PROGRAM ip netns exec org1 "$EXAMPLE/restart" check)
 }
 refused "is at height $HEIGHT, and not" checks $((HEIGHT - 1)) "$STATE"
-refused "the state at height $HEIGHT is $STATE" checks "$HEIGHT" "0x$PROGRAM"
+refused "the state at height $HEIGHT begins with ${STATE:0:12}" checks "$HEIGHT" "0x$PROGRAM"
 # It also refuses to sign a block twice.
 cp org1/agent/chain-restart.conf own.conf
 echo "last_signed() { echo $((HEIGHT + 1)); }" >> org1/agent/chain-restart.conf
@@ -61,7 +61,7 @@ again=
 vote() { page Restart "$1" "s/--ready/${again:+sign-again=$again} &/" "s|\$| --client-config org$1/operator/config.toml ${2:-}|"; }
 for n in 4 1 2; do vote "$n" --no-wait; done
 id=$(quorate proposal list -o json | jq -r '.proposals[] | select(.kind == "run") | .id')
-wrong="the prepared program has the digest $(sha256sum < org4/bin/neo-go.next | cut -d ' ' -f 1)"
+wrong="the prepared program has a digest that begins with $(sha256sum < org4/bin/neo-go.next | cut -c 1-12)"
 eventually says "$wrong" by 4 proposal show "$id"
 decisions 1
 for n in 1 2 3 4; do refused . runs "$n"; done
