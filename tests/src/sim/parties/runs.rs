@@ -2,7 +2,8 @@
 //!
 //! 1. During the storm, operators of both sides propose runs on random hosts and terms. Each honest operator
 //!    approves only some. The Byzantine keys sign votes, checks, claims, reports and re-issues at will.
-//! 2. Then the Byzantine parties fall silent, and a run on all hosts must start and leave the slot.
+//! 2. Then the Byzantine parties fall silent, and a run on all hosts must start and leave the slot. The honest
+//!    owners ignore a Byzantine leader that delays it.
 //!
 //! Each host's script is the fake of [`guarded`](crate::sim::guarded). The rest of its agent is real.
 
@@ -161,7 +162,7 @@ impl Clients {
     /// Proposes a run on all hosts, again if need be, until one has started and has left the slot.
     async fn run_on_all_hosts(&mut self) {
         let terms = Terms { hosts: self.cast.all().map(agent).collect(), ready: Some(1) };
-        let mut begun = Instant::now();
+        let begun = Instant::now();
         loop {
             self.end_stuck_run().await;
             let proposal = self.open_run(&terms).await;
@@ -171,9 +172,6 @@ impl Clients {
             {
                 if self.is_released(&proposal) {
                     return;
-                }
-                if self.slot().is_some() {
-                    begun = Instant::now();
                 }
                 self.wait_since(begun).await;
             }
