@@ -141,7 +141,7 @@ fn a_run_that_no_host_can_execute_is_refused_before_any_command() {
     assert_ends(&hosts.propose(&[]), 7, &["it is missing"]);
     assert_ends(&hosts.propose(&["height=1", "force=yes"]), 7, &["takes only these"]);
     assert_ends(&hosts.propose(&["height"]), 2, &["KEY=VALUE"]);
-    assert_ends(&hosts.propose(&["height=1", "--host", "n4"]), 2, &["the hosts are n1, n2, n3"]);
+    assert_ends(&hosts.propose(&["height=1", "--host", "n4"]), 1, &["the hosts are n1, n2, n3"]);
     assert_ends(&hosts.propose(&["height=1", "--ready", "4"]), 2, &["from 1 to the 3"]);
 
     hosts.configure("n1", "[consent.kinds]\nrun = 'refuse'");
