@@ -26,7 +26,9 @@ impl Executor {
         let lifted = match self.lift_halt(order).await {
             Ok(lifted) => lifted,
             Err(why) => {
-                return Execution::failed(format!("cannot end the halt, so nothing has run: {why}"));
+                return Execution::failed(format!(
+                    "cannot end the halt, so nothing has run: {why}"
+                ));
             }
         };
         let execution = command.await;

@@ -78,8 +78,9 @@ async fn blocks_that_the_survivor_lacks_or_does_not_show_count_as_lost() {
         let words = format!("{} of its blocks count as lost", 15 - kept);
         assert!(preflight.warnings.iter().any(|one| one.contains(&words)), "{preflight:?}");
     }
-    // Blocks that came with a few log entries came without a snapshot, so they need not be shown.
-    for (log, height, kept) in [(9, 8, 16), (2_000, 20, 16)] {
+    // Blocks that came with a few log entries came without a snapshot, so they need not be shown. A jump of the
+    // log also casts doubt on the unread ones just before it.
+    for (log, height, kept) in [(9, 8, 16), (2_000, 20, 13)] {
         let mut world = dead.world.lock().await;
         world.logs.insert(1, log);
         world.tips.entry(1).or_default().insert((1, 10), (height, 9));
