@@ -134,7 +134,8 @@ impl Ledger {
             || longer.iter().any(|(of, _)| *of == cluster.leader_id);
         if is_own {
             stretch.absent = absent;
-            stretch.is_held_elsewhere |= !longer.is_empty();
+            // The newest block may have been stored only after the first answer.
+            stretch.is_held_elsewhere |= !longer.is_empty() && stretch.tries > 0;
         }
         let voter = i32::from(ClusterMemberRole::Voter);
         let voters = cluster.members.iter().filter(|it| it.role == voter).map(|it| it.node_id);

@@ -29,6 +29,7 @@ use quorate_platform::{blocking, resolve};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 use self::list::Format;
 use self::reload::Reload;
@@ -42,6 +43,8 @@ use super::{ControlConfig, RelayResponse, find, offer, refusal};
 const NOTICE: Duration = Duration::from_millis(500);
 /// The time that it gets to return an event and to answer its publication.
 const ANSWER: Duration = Duration::from_secs(10);
+/// The pause before a reload that keeps failing is repeated. Each attempt may restart the relay.
+const RELOAD_AGAIN: Duration = Duration::from_secs(600);
 
 /// The relay: the table `[adapter.nostr-file]`.
 #[derive(Debug, Deserialize)]
@@ -79,6 +82,7 @@ pub(crate) fn build(site: &Site<'_>, mut table: Table) -> Result<System, Adapter
         store: Store { path, copy, format },
         reload: reload.map(|program| Reload { program, limit, peers }),
         newest: Arc::default(),
+        failed: Arc::default(),
         relay: relay.with(&access),
     };
     let api = Api {
@@ -98,6 +102,8 @@ struct DenyFile {
     relay: HttpAddress,
     /// The key that the last write has banned. A write holds the lock until its reload has ended.
     newest: Arc<Mutex<Option<String>>>,
+    /// The time at which a repeated reload has last failed.
+    failed: Arc<Mutex<Option<Instant>>>,
 }
 
 impl DenyFile {
@@ -124,7 +130,10 @@ impl DenyFile {
         let this = self.clone();
         drop(tokio::spawn(async move {
             let is_open = this.on_disk(|store| Ok(store.is_unfinished())).await == Ok(true);
-            if is_open && let Err(why) = this.load().await {
+            let mut failed = this.failed.lock().await;
+            let is_due = is_open && failed.is_none_or(|at| at.elapsed() >= RELOAD_AGAIN);
+            if is_due && let Err(why) = this.load().await {
+                *failed = Some(Instant::now());
                 tracing::warn!(why, "the relay may not have loaded its deny list");
             }
             drop(turn);
