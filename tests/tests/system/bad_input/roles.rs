@@ -130,7 +130,7 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Notifications/ListDrafts", Read),
     ("quorate.v1.Notifications/ListNotifications", Read),
     ("quorate.v1.Notifications/TestSink", Operators),
-    ("quorate.v1.Proposals/BuildProposal", AnyOf(&[Role::Agent, Role::Operator])),
+    ("quorate.v1.Proposals/BuildProposal", Listed(&[Role::Agent, Role::Operator])),
     ("quorate.v1.Proposals/GetProposal", Read),
     ("quorate.v1.Proposals/ListProposals", Read),
     ("quorate.v1.Proposals/OpenProposal", Validators(messages::proposal)),
