@@ -226,7 +226,19 @@ impl Site {
             let voted = VotesClient::new(self.operator(0)).submit_vote(request).await;
             voted.unwrap_or_else(|status| panic!("{status}\n{}", self.deployment.logs()));
         }
-        let number = self.operators[0].decided(&proposal.id(), WITHIN).await;
+        // An observation is lost with its leader, so an agent repeats it.
+        let repeat = async {
+            loop {
+                tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+                let note = agents::observation(self, "n1", now().get(), now());
+                drop(agents::observe(self, "n1", note).await);
+            }
+        };
+        let id = proposal.id();
+        let number = tokio::select! {
+            number = self.operators[0].decided(&id, WITHIN) => number,
+            never = repeat => never,
+        };
         (proposal, number)
     }
 
