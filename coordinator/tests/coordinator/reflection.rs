@@ -103,7 +103,7 @@ fn the_api_reference_lists_the_roles_that_the_server_admits() {
                 vec!["anyone, even without a certificate"]
             }
         };
-        let start = format!("| `{}`", path.rsplit('/').next().unwrap());
+        let start = format!("| `{}`", path.trim_start_matches("/quorate.v1."));
         let row = page.lines().find(|line| line.starts_with(&start)).unwrap_or_default();
         assert!(row.ends_with(&format!("| {} |", roles.join(", "))), "{path}: {row}");
     }
