@@ -60,21 +60,15 @@ impl Decision {
     /// Returns whether `verified` is the decision that was reported.
     pub(crate) fn is(&self, verified: &VerifiedDecision) -> bool {
         let statement = &verified.statement;
-        let has_its_text = self.params == Vec::from_iter(statement.param.iter().map(Param::from))
-            && self.values == values_of(&statement.param)
-            && self.reason == statement.reason.to_text();
-        // A coordinator that is not upgraded yet sends none of these, and knows no `run`.
-        let has_no_text = self.kind != "run"
-            && self.params.is_empty()
-            && self.values.is_empty()
-            && self.reason.is_empty();
         self.leaf_index == verified.leaf_index
             && self.token == verified.token.to_string()
             && self.proposal_id == verified.proposal_id.to_string()
             && self.cluster == statement.cluster.as_str()
             && self.kind == statement.kind.as_str()
             && self.target == statement.target.as_str()
-            && (has_its_text || has_no_text)
+            && self.params == Vec::from_iter(statement.param.iter().map(Param::from))
+            && self.values == values_of(&statement.param)
+            && self.reason == statement.reason.to_text()
     }
 }
 
