@@ -74,7 +74,7 @@ done
 says "$wrong" by 4 decision show 2
 refused . runs 4
 refused 'n4 is halted' ip netns exec org4 quorate agent start-member --config org4/agent/agent.toml
-eventually says 'is halted by decision 1, on n4 ' quorate status
+eventually says 'is halted by decision 1, on n4\.' quorate status
 
 # No validator has signed twice. Only a vote with `sign-again` allows that, for one height.
 for n in 1 2 3; do
