@@ -270,7 +270,8 @@ mod tests {
             let floor = charter.rule(&charter.cluster[0].name, MIN_HEALTHY).unwrap().as_str();
             assert_eq!((charter.faults, charter.threshold, floor), (faults, threshold, least));
             let text = charter.text();
-            for trace in [" org4", "-org4", "/org4+", " n4 ", " n4\n", "/4+", "-4 "] {
+            // A random key in Base64 may contain a short trace such as `/4+`.
+            for trace in [" org4", "-org4", "/org4+", " n4 ", " n4\n", "coordinator/4+", "-4 "] {
                 assert!(!text.contains(trace), "{names}: {trace:?} is in\n{text}");
             }
         }
