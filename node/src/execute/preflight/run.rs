@@ -41,7 +41,7 @@ impl Measurer {
             Some(Refusal::NeedsOperator { .. })
                 if adapter.is_ok_and(|it| it.checks_any_value(&Action::of(proposal))) =>
             {
-                // Nobody has signed a dry run, whichever proposer it names.
+                // A dry run is unsigned, so its proposer proves no consent.
                 if purpose == Purpose::DryRun {
                     let later = "it runs after the vote of this host's operator".to_owned();
                     return Ok(Preflight::new(vec![Precondition::of("check", Ok(later))]));
