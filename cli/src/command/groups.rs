@@ -2,6 +2,7 @@
 
 use clap::Command;
 
+use crate::command::common;
 use crate::output::wrap;
 
 /// Each heading with its commands, the most urgent first.
@@ -19,7 +20,8 @@ const GROUPS: [(&str, &str); 4] = [
 const NAMES: usize = 14;
 const LINE: usize = 100;
 
-/// Replaces clap's one list of commands, which has no headings, by the groups.
+/// Replaces clap's one list of commands, which has no headings, by the groups, and explains the common
+/// options once.
 pub(super) fn apply(root: Command) -> Command {
     let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let mut list = String::new();
@@ -32,10 +34,12 @@ pub(super) fn apply(root: Command) -> Command {
         }
         list.push('\n');
     }
+    let options = common::sections(&root);
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{{all-args}}{{after-help}}"
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{{all-args}}\n\n{options}{{after-help}}"
     );
-    root.mut_subcommands(|verb| verb.hide(true))
+    common::fold(root)
+        .mut_subcommands(|verb| verb.hide(true))
         .override_usage("quorate [OPTIONS] <COMMAND>")
         .help_template(template)
 }

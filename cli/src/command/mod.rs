@@ -8,6 +8,7 @@ mod ban;
 mod board;
 mod budget;
 mod charter;
+mod common;
 mod completions;
 mod console;
 mod coordinator;

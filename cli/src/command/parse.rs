@@ -9,7 +9,7 @@ use quorate_ops::failure::Failure;
 use quorate_proto::error_code::ErrorCode;
 
 use crate::args::Global;
-use crate::command::{Command, groups};
+use crate::command::{Command, common, groups};
 use crate::exit::Exit;
 use crate::output::{ColorChoice, Format, Printer, TimeFormat};
 
@@ -28,6 +28,7 @@ Examples:
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate status --watch
 
+A command takes only those common options and options for scripts that its own help names.
 `quorate help exit-codes` and `quorate help reasons` list the codes that scripts can rely on."
 )]
 pub(crate) struct Cli {
@@ -43,7 +44,8 @@ impl Cli {
     /// Parses the process's arguments.
     pub(crate) fn read() -> Result<Self, clap::Error> {
         let mut grammar = groups::apply(Self::command());
-        let mut matches = grammar.try_get_matches_from_mut(typed())?;
+        let words = common::move_behind_command(&grammar, typed());
+        let mut matches = grammar.try_get_matches_from_mut(words)?;
         Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut grammar))
     }
 
