@@ -220,6 +220,15 @@ impl Config {
         Self::check(Self::document(path)?, path)
     }
 
+    /// Checks the keys of `settings` and the types of their values. It reads no file, so it suits the
+    /// settings of another host.
+    ///
+    /// # Errors
+    /// A key is unknown or missing, or its value has another type.
+    pub fn check_keys(settings: toml::Table) -> Result<(), String> {
+        settings::convert::<File>(settings.into()).map(drop)
+    }
+
     /// Reads the settings as they are written, with the included file and the `QUORATE__…`
     /// overrides, and unchecked.
     ///

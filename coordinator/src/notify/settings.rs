@@ -110,6 +110,15 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Checks the settings of another host, without the files that they name.
+    ///
+    /// # Errors
+    /// A key is unknown, or a sink has keys that do not suit its type.
+    pub fn check_keys<'de>(settings: impl serde::Deserializer<'de>) -> Result<(), String> {
+        let File { notify, .. } = File::deserialize(settings).map_err(|why| why.to_string())?;
+        notify.sinks.iter().try_for_each(|(name, table)| table.check(name))
+    }
+
     /// Reads the settings from a coordinator's configuration file. It contacts no sink.
     ///
     /// # Errors
@@ -174,50 +183,61 @@ fn token_digest(path: &Path) -> Result<Digest, String> {
 }
 
 impl SinkTable {
-    fn sink(self, name: String, base: &Path, keys: &[WebhookKey]) -> Result<Sink, String> {
-        ParamKey::new(name.as_str())
+    /// Checks all that needs no file.
+    fn check(&self, name: &str) -> Result<(), String> {
+        ParamKey::new(name)
             .map_err(|_| "a name has at most 63 lower-case letters, digits, `-` and `_`")?;
-        let service = match self.kind.as_str() {
-            "webhook" => {
-                self.allow(&["url", "url_file", "ca", "secret_file"])?;
-                let mut signers: Vec<_> =
-                    keys.iter().map(|key| Signer::Key(Box::new(key.clone()))).collect();
-                if let Some(file) = &self.secret_file {
-                    signers.push(Signer::secret(&secret(&base.join(file))?)?);
-                }
-                if signers.is_empty() {
-                    return Err(format!(
-                        "a webhook needs `secret_file` or the key {SIGNING_KEY_FILE}; copy that \
-                         from another coordinator, or create it with `quorate notify init`"
-                    ));
-                }
-                Service::Webhook(self.endpoint(base, None)?, signers)
-            }
-            "slack" => {
-                // Slack's URL is the secret.
-                self.allow(&["url_file", "ca"])?;
-                self.url_file.as_ref().ok_or("it needs `url_file`")?;
-                Service::Slack(self.endpoint(base, None)?)
-            }
-            "pagerduty" => {
-                self.allow(&["routing_key_file", "url", "ca"])?;
-                let file = self.routing_key_file.as_ref().ok_or("it needs `routing_key_file`")?;
-                let key = secret(&base.join(file))?;
-                Service::PagerDuty(self.endpoint(base, Some(PAGERDUTY_URL))?, key)
-            }
-            "exec" => {
-                self.allow(&["command"])?;
-                Service::Exec(Program::new(
-                    self.command.as_ref().ok_or("it needs `command`")?,
-                    base,
-                )?)
-            }
+        let (allowed, is_complete, needed): (&[&str], _, _) = match self.kind.as_str() {
+            "webhook" => (
+                &["url", "url_file", "ca", "secret_file"],
+                self.url.is_some() != self.url_file.is_some(),
+                "either `url` or `url_file`",
+            ),
+            // Slack's URL is the secret.
+            "slack" => (&["url_file", "ca"], self.url_file.is_some(), "`url_file`"),
+            "pagerduty" => (
+                &["routing_key_file", "url", "ca"],
+                self.routing_key_file.is_some(),
+                "`routing_key_file`",
+            ),
+            "exec" => (&["command"], self.command.is_some(), "`command`"),
             _ => return Err("`type` must be webhook, slack, pagerduty or exec".to_owned()),
         };
-        let topics = self.topics.unwrap_or_else(|| TOPICS.map(str::to_owned).into());
-        if topics.is_empty() || topics.iter().any(|topic| !TOPICS.contains(&topic.as_str())) {
+        self.allow(allowed)?;
+        if !is_complete {
+            return Err(format!("it needs {needed}"));
+        }
+        let is_known = |topic: &String| TOPICS.contains(&topic.as_str());
+        if self.topics.as_ref().is_some_and(|all| all.is_empty() || !all.iter().all(is_known)) {
             return Err(format!("`topics` must be one or more of {}", TOPICS.join(", ")));
         }
+        Ok(())
+    }
+
+    fn sink(self, name: String, base: &Path, keys: &[WebhookKey]) -> Result<Sink, String> {
+        self.check(&name)?;
+        let service = if let Some(command) = &self.command {
+            Service::Exec(Program::new(command, base)?)
+        } else if let Some(file) = &self.routing_key_file {
+            let key = secret(&base.join(file))?;
+            Service::PagerDuty(self.endpoint(base, Some(PAGERDUTY_URL))?, key)
+        } else if self.kind == "slack" {
+            Service::Slack(self.endpoint(base, None)?)
+        } else {
+            let mut signers: Vec<_> =
+                keys.iter().map(|key| Signer::Key(Box::new(key.clone()))).collect();
+            if let Some(file) = &self.secret_file {
+                signers.push(Signer::secret(&secret(&base.join(file))?)?);
+            }
+            if signers.is_empty() {
+                return Err(format!(
+                    "a webhook needs `secret_file` or the key {SIGNING_KEY_FILE}; copy that \
+                     from another coordinator, or create it with `quorate notify init`"
+                ));
+            }
+            Service::Webhook(self.endpoint(base, None)?, signers)
+        };
+        let topics = self.topics.unwrap_or_else(|| TOPICS.map(str::to_owned).into());
         Ok(Sink { name, topics, service })
     }
 

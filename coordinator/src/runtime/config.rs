@@ -224,6 +224,15 @@ impl Config {
         Self::check(Self::document(path)?, path.parent().unwrap_or(Path::new("")))
     }
 
+    /// Checks settings that are in no file yet, such as those of another host.
+    ///
+    /// # Errors
+    /// A key is unknown or missing, or its value is invalid.
+    pub fn check_keys<'de>(settings: impl serde::Deserializer<'de>) -> Result<(), String> {
+        let file = File::deserialize(settings).map_err(|why| why.to_string())?;
+        Self::check(file, Path::new("")).map(drop).map_err(|why| why.to_string())
+    }
+
     /// Reads the settings as they are written, with the `QUORATE__…` overrides and unchecked.
     pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
         settings::read(path).and_then(settings::with_overrides).map_err(|why| {

@@ -186,9 +186,8 @@ impl Join {
 impl SystemFile {
     /// Loads the file at `name`, or else the shipped file of that name. This call blocks.
     pub fn load(name: &str) -> Result<Self, SystemFileError> {
-        let shipped = SHIPPED.iter().find(|(known, _)| *known == name);
-        match shipped.filter(|_| !Self::is_text(name)) {
-            Some((_, text)) => Self::parse(name, text)?.checked(),
+        match Self::shipped(name).filter(|_| !Self::is_text(name)) {
+            Some(shipped) => shipped,
             None if Path::new(name).exists() => Self::read(Path::new(name))?.checked(),
             None => {
                 let shipped: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
@@ -198,6 +197,12 @@ impl SystemFile {
                 )))
             }
         }
+    }
+
+    /// Returns the shipped file of this name, whatever the working directory holds.
+    pub fn shipped(name: &str) -> Option<Result<Self, SystemFileError>> {
+        let (_, text) = SHIPPED.iter().find(|(known, _)| *known == name)?;
+        Some(Self::parse(name, text).and_then(|file| file.checked()))
     }
 
     /// Returns whether there is a text file at `name`, and not the program of the system with that name.
