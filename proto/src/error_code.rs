@@ -201,7 +201,7 @@ error_codes! {
         "Sign the exact text again.";
     SlotBusy = "SLOT_BUSY", FailedPrecondition, Precondition, Never, ["decision", "token", "since"],
         "Another remediation of this cluster is under way.",
-        "`quorate action current` shows why it has not ended and, if it is stuck, the command that frees the slot.";
+        "`quorate status` shows why it has not ended and, if it is stuck, the command that frees the slot.";
     SnapshotInvalid = "SNAPSHOT_INVALID", InvalidArgument, Negative, Never, ["why"],
         "The snapshot is truncated, damaged or too large.",
         "The sender must create a new one.";

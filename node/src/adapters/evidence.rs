@@ -71,7 +71,7 @@ impl EvidenceCheck {
         deadline: Duration,
     ) -> Result<Offence, String> {
         let content = content.filter(|content| Digest::of(content) == *digest);
-        let missing = "no coordinator returned the evidence; use `quorate evidence submit`";
+        let missing = "no coordinator returned the evidence; use `quorate ban --evidence`";
         match &self.verifier {
             Verifier::Chain(chain) => chain.verify(target, content.ok_or(missing)?, deadline).await,
             Verifier::Hook(program) => {

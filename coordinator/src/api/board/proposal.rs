@@ -48,8 +48,12 @@ pub(super) async fn one(State(board): State<Board>, Path(id): Path<String>) -> P
     // Coordinators store the evidence of bans only.
     let is_stored = proposal.kind == "ban-peer" && !proposal.evidence.is_empty();
     let name = format!("{}/{}", proposal.cluster, proposal.decision_number);
-    let evidence = (is_stored && decision.is_some())
-        .then(|| Command::new("Read the evidence", shell::quorate("evidence get").argument(name)));
+    let evidence = (is_stored && decision.is_some()).then(|| {
+        Command::new(
+            "Read the evidence",
+            shell::quorate("decision show").argument(name).flag("--evidence"),
+        )
+    });
     let card = ProposalCard::new(proposal, &frame, &board.options);
     render(&ProposalPage { frame, card, facts, evidence, decision, timeline })
 }

@@ -96,7 +96,7 @@ impl Evidence for Context {
         let evidence = self.find_evidence(digest).await?.ok_or_else(|| {
             let what = format!(
                 "no reachable coordinator has the evidence {digest}; only evidence that was \
-                 submitted with `quorate evidence submit` is stored"
+                 submitted with `quorate ban --evidence` is stored"
             );
             Problem::new(ErrorCode::UnknownRecord, what).with("digest", digest)
         })?;

@@ -262,7 +262,7 @@ impl Context {
                 if is_over || self.presence.liveness(agent).0 != AgentState::Silent {
                     return progress;
                 }
-                let silent = "the agent is silent: start it, or see `quorate action current`";
+                let silent = "the agent is silent: start it, or see `quorate status`";
                 Some(progress.map_or(silent.to_owned(), |last| format!("{silent}; last: {last}")))
             }
         }

@@ -100,7 +100,7 @@ impl Notifications for Context {
         let (caller, own) = (caller(&request)?.key_name(), self.handle.own());
         let (name, sinks) = (request.into_inner().sink, &self.notifier.settings.sinks);
         let Some(sink) = sinks.iter().find(|sink| sink.name == name) else {
-            let why = format!("coordinator {own} has no such sink; see `quorate notify sinks`");
+            let why = format!("coordinator {own} has no such sink; see `quorate doctor --all`");
             return Err(malformed("sink", why));
         };
         let in_force = crate::replica::verify::in_force(&self.handle)?;

@@ -231,7 +231,7 @@ pub(super) fn stuck(scene: &Inputs, ledger: &Ledger, reported: &mut LastReported
         };
         let (kind, target) = (proposal.kind, &proposal.target);
         let summary = format!("decision {number} ({kind} {target}) blocks other actions: {cause}");
-        let command = shell::quorate("action current").option("--cluster", cluster);
+        let command = shell::quorate("status");
         let details = [
             ("decision", format!("{cluster}/{number}")),
             ("token", running.token().to_string()),

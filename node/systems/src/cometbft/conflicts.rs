@@ -158,7 +158,7 @@ impl CometAdapter {
                     block,
                     why,
                     "cannot read a block with evidence; give its `/block` answer to \
-                     `quorate evidence submit`"
+                     `quorate ban --evidence`"
                 ),
             }
         }

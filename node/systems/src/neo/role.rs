@@ -194,7 +194,7 @@ impl NeoAdapter {
                     None => "a ban is considered once that block exists",
                     Some(_) => {
                         "restarts in that round could explain them, so this agent proposes no \
-                         ban; its log has both, for `quorate evidence submit`"
+                         ban; its log has both, for `quorate ban --evidence`"
                     }
                 };
                 let text = format!("two conflicting Commits at height {block}; {next}");

@@ -121,9 +121,7 @@ impl Rejection {
             // A rejoin empties the member's disk, which is right only while its cluster serves.
             Self::DeclaredDead { .. } => shell::quorate("status"),
             // It shows why the holder has not ended, and the next command if it is stuck.
-            Self::SlotBusy { cluster, .. } => {
-                shell::quorate("action current").option("--cluster", cluster)
-            }
+            Self::SlotBusy { .. } => shell::quorate("status"),
             Self::EvidenceRequired { incident, .. } => {
                 shell::quorate("incident close").argument(incident).option("--reason", "WHY")
             }
