@@ -10,7 +10,7 @@ permissions:
 
 jobs:
   files:
-    # The runner has Rust, Docker, Helm and dpkg-deb.
+    # The runner has Rust, Docker and dpkg-deb.
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
