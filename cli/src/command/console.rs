@@ -77,8 +77,6 @@ impl Console for Env {
             Output::Proposal(view) => self.printer.print(view),
             Output::Report(view) => self.printer.print(view),
             Output::Start(view) => self.printer.print(view),
-            Output::Collected(view) => self.printer.print(view),
-            Output::Applied(view) => self.printer.print(view),
             Output::Verified(view) => self.printer.print(view),
             Output::Plan(plan) => self.printer.print(&PlanView::of(plan).guided()),
         }

@@ -2,7 +2,7 @@
 
 pub(super) mod restore;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
@@ -14,7 +14,6 @@ use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::console::Pending;
 use quorate_ops::guide::declare_dead::{self, Commands, GrowthOptions, Options};
-use quorate_ops::incarnation::IncarnationPlan;
 use quorate_ops::join::{Cluster, Grant, MemberName, NamedHost, Query, Request, Standing};
 use quorate_ops::session::Session;
 use quorate_proto::client::Endpoint;
@@ -22,15 +21,11 @@ use quorate_proto::client::Endpoint;
 use super::charter::{self, Submission};
 use super::join::approve::{DeploymentArg, GrantInputs};
 use super::join::newcomer::{parse_agent, parse_coordinator};
-use super::recover::{self, PlanSigningArgs};
-use super::recover_declaration::{DeclarationArgs, parse_param};
-use super::recover_settlement::SettlementArgs;
+use super::recover_declaration::parse_param;
 use crate::args::Confirmation;
 use crate::env::Env;
 use crate::exit::CommandResult;
-use crate::output::Format;
 use crate::output::time::parse_span;
-use crate::view::recover::PlanView;
 
 /// The limit of each wait, unless `--wait` gives another.
 const WAIT_DEFAULT: Duration = Duration::from_mins(15);
@@ -48,7 +43,7 @@ If the lost hosts can come back soon, start them instead: nothing is lost.
 Two operators each run it once, on their own machines. It shows one screen, asks, and follows the
 recovery until the cluster takes writes. It is safe to interrupt and to repeat. If the coordinators
 have lost their quorum too, the surviving one passes the plan between the operators. Without a
-network path to it, run this there with --config, and copy the files that it names.
+network path to it, `quorate recover` does the same with files.
 
 A host that a fence device reports as off needs no attestation; this command powers nothing off. For
 any other, the survivor waits until an old permission to start has expired (64 s by default), unless
@@ -101,9 +96,6 @@ pub(crate) struct Args {
     /// Issue no certificates; the new hosts get theirs from your own authority
     #[arg(long)]
     own_ca: bool,
-    /// On a surviving coordinator's host: its configuration
-    #[arg(long, value_name = "FILE", help_heading = "Lost coordinators")]
-    config: Option<PathBuf>,
     /// Make a plan of your own, instead of going on with the one that the survivor holds
     #[arg(long, help_heading = "Lost coordinators")]
     new_plan: bool,
@@ -118,7 +110,7 @@ pub(crate) struct Args {
     survivor_destroyed: bool,
     /// On a new host: its member, with the client address unless that is unchanged
     #[arg(long, value_name = "MEMBER[=HOST:PORT]", value_parser = parse_agent,
-        conflicts_with_all = ["config", "suspend"], help_heading = "New host")]
+        conflicts_with = "suspend", requires = "from", help_heading = "New host")]
     join: Option<(MemberName, Option<HostPort>)>,
     /// The deployment's network, such as example.org/prod
     #[arg(long, value_name = "NAME", requires = "join", help_heading = "New host")]
@@ -130,7 +122,7 @@ pub(crate) struct Args {
     /// The directory for the new keys and folders [default: quorate-MEMBER]
     #[arg(long, value_name = "DIR", requires = "join", help_heading = "New host")]
     into: Option<PathBuf>,
-    /// Fetch the grant from this coordinator instead of a file, then install and start the daemons
+    /// Fetch the grant from this coordinator, then install and start the daemons
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = parse_endpoint,
         requires_all = ["join", "server_key", "pin"], help_heading = "New host")]
     from: Vec<Endpoint>,
@@ -153,7 +145,7 @@ fn parse_endpoint(text: &str) -> Result<Endpoint, String> {
 }
 
 pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
-    let (options, inner) = (options(args, env), nested(env));
+    let (options, inner) = (options(args), nested(env));
     Box::pin(declare_dead::run(&options, env, &inner, &Nested { args, env: &inner })).await
 }
 
@@ -166,7 +158,7 @@ fn nested(env: &Env) -> Env {
     inner
 }
 
-fn options(args: &Args, env: &Env) -> Options {
+fn options(args: &Args) -> Options {
     Options {
         cluster: args.cluster.clone(),
         powered_off: args.powered_off.clone(),
@@ -177,7 +169,6 @@ fn options(args: &Args, env: &Env) -> Options {
         accept_loss: args.accept_loss,
         params: args.params.clone(),
         own_ca: args.own_ca,
-        config: args.config.clone(),
         suspend: args.suspend,
         new_plan: args.new_plan,
         details: args.details,
@@ -193,7 +184,6 @@ fn options(args: &Args, env: &Env) -> Options {
             server_keys: args.server_key.clone(),
             pin: args.pin,
             no_install: args.no_install,
-            is_scripted: env.printer.format() != Format::Table,
         },
         confirm: args.confirmation.confirm.clone(),
         limit: args.wait.flatten().unwrap_or(WAIT_DEFAULT),
@@ -207,42 +197,7 @@ struct Nested<'a> {
     env: &'a Env,
 }
 
-impl Nested<'_> {
-    fn declaration(&self, stays_off: bool) -> DeclarationArgs {
-        DeclarationArgs::with(self.args.accept_loss, self.args.params.clone(), stays_off)
-    }
-}
-
 impl Commands for Nested<'_> {
-    fn draft_plan(
-        &self,
-        collections: &[PathBuf],
-        out: &Path,
-        key: &Path,
-    ) -> Result<IncarnationPlan, Failure> {
-        let args = self.args;
-        let signing = PlanSigningArgs {
-            key: Some(key.to_owned()),
-            abort: args.abort.clone(),
-            survivor_destroyed: args.survivor_destroyed,
-            confirmation: args.confirmation.clone(),
-        };
-        let parts = (&SettlementArgs::default(), &self.declaration(false));
-        recover::draft((collections, out), &args.reason, parts, &signing, self.env)
-    }
-
-    fn declare_staying_off(&self, plan: &mut IncarnationPlan, key: &Path) -> Result<(), Failure> {
-        self.declaration(true).add_to(plan, &self.args.reason, Some(key), self.env)
-    }
-
-    fn attestation(&self, plan: &IncarnationPlan) -> Vec<String> {
-        PlanView::of(plan).attestation()
-    }
-
-    fn concessions(&self, plan: &IncarnationPlan) -> Vec<String> {
-        PlanView::of(plan).concessions(&plan.powered_off())
-    }
-
     fn describe(&self, query: &Query) -> Result<Cluster, Failure> {
         self.args.deployment.describe(query, self.env)
     }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
+use quorate_ops::guide::plan_draft::Choices;
 use quorate_ops::guide::recovery_plan::{Signing, check_unread, question, verified};
 use quorate_ops::incarnation::{self, Collect, IncarnationPlan, OpenSlot};
 use quorate_ops::proposal::former;
@@ -229,9 +230,11 @@ fn collect(args: CollectArgs, env: &Env) -> CommandResult {
 }
 
 fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
-    let files = (args.collections.as_slice(), args.out.as_path());
-    let parts = (&args.settlement, &args.declaration);
-    let mut plan = draft(files, &args.reason, parts, &args.signing, env)?;
+    let (reason, declare) = (args.reason.clone(), args.declaration.choices());
+    let choices = Choices { reason, declare, ..args.settlement.choices() };
+    let PlanSigningArgs { key, abort, survivor_destroyed, .. } = &args.signing;
+    let signing = Signing { key: key.as_deref(), abort, survivor_destroyed: *survivor_destroyed };
+    let mut plan = choices.draft(&args.collections, Some(&args.out), &signing, env)?;
     if args.sign {
         // Before the guard records a signature that could not be saved.
         plan.write(&args.out)?;
@@ -242,22 +245,6 @@ fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
         sign(&mut plan, &args.signing, true, env)?;
     }
     save(&mut plan, &args.out, env)
-}
-
-/// Builds an unsigned plan from the collections in `files`, for the file that follows them.
-pub(super) fn draft(
-    files: (&[PathBuf], &Path),
-    reason: &str,
-    (settlement, declaration): (&SettlementArgs, &DeclarationArgs),
-    signing: &PlanSigningArgs,
-    env: &Env,
-) -> Result<IncarnationPlan, Failure> {
-    let mut plan = incarnation::plan(files.0, reason, settlement.trusted(env)?.as_ref())?;
-    let PlanSigningArgs { key, abort, survivor_destroyed, .. } = signing;
-    let release = incarnation::release(abort, *survivor_destroyed, plan.previous_charter())?;
-    settlement.add_to(&mut plan, files, (key.as_deref(), &release), env)?;
-    declaration.add_to(&mut plan, reason, key.as_deref(), env)?;
-    Ok(plan)
 }
 
 /// Shows the plan, asks for the attestation, and signs.
@@ -276,7 +263,7 @@ fn sign(
         attest_plan(listing).for_each(|line| env.printer.explain(line));
     }
     let network = plan.charter().origin.network.to_string();
-    let question = question(plan, view.attestation(), network);
+    let question = question(plan, plan.attestation(), network);
     let declared = plan.declarations().iter();
     let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
     question.check_staying_off(&staying, stays_off, &args.confirmation.confirm, can_ask())?;

@@ -1,16 +1,13 @@
 //! The part of `quorate recover` that declares the members on the lost hosts dead.
 
-use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
-use quorate_ops::failure::Failure;
-use quorate_ops::files;
 use quorate_ops::guide::recovery_plan::submit;
-use quorate_ops::incarnation::{self, Declare, IncarnationPlan};
+use quorate_ops::incarnation::{Declare, IncarnationPlan};
 use quorate_ops::session::Session;
 use quorate_proto::shell;
 
@@ -63,40 +60,14 @@ pub(super) fn parse_param(text: &str) -> Result<Param, String> {
 }
 
 impl DeclarationArgs {
-    /// Returns the options that leave the clusters and their survivors to the plan.
-    pub(super) fn with(
-        accept_loss: Option<AcceptedLoss>,
-        params: Vec<Param>,
-        stays_off: bool,
-    ) -> Self {
-        Self { accept_loss, params, stays_off, ..Self::default() }
-    }
-
-    /// Adds the declarations to `plan`. Their proposer owns `key`, or else the context's identity.
-    pub(super) fn add_to(
-        &self,
-        plan: &mut IncarnationPlan,
-        reason: &str,
-        key: Option<&Path>,
-        env: &Env,
-    ) -> Result<(), Failure> {
-        if self.no_declaration {
-            return Ok(());
-        }
-        let mut choices = Declare::default();
-        choices.cluster.clone_from(&self.cluster);
-        choices.survivor.clone_from(&self.survivor);
-        choices.accept_loss = self.accept_loss;
-        choices.valid_for = self.expires;
-        choices.stays_off = self.stays_off;
-        choices.params.clone_from(&self.params);
-        incarnation::declare(plan, &choices, reason, || {
-            let own = env.context()?.identity.map(|folder| folder.join("key.pem"));
-            let key = key.or(own.as_deref()).ok_or_else(|| {
-                Failure::usage("the plan declares members dead, which an operator must propose")
-                    .help("add --context NAME or --key FILE, or --no-declaration")
-            })?;
-            Ok(files::read_public(key)?.name().clone())
+    pub(super) fn choices(&self) -> Option<Declare> {
+        (!self.no_declaration).then(|| Declare {
+            cluster: self.cluster.clone(),
+            survivor: self.survivor.clone(),
+            accept_loss: self.accept_loss,
+            valid_for: self.expires,
+            params: self.params.clone(),
+            stays_off: self.stays_off,
         })
     }
 }

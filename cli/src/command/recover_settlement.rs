@@ -1,19 +1,15 @@
 //! The parts of `quorate recover` that settle what a restore lost.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use quorate_attest::charter::Charter;
-use quorate_attest::incarnation::Release;
 use quorate_attest::memory::Subject;
 use quorate_attest::number::Incarnation;
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
-use quorate_ops::guide::recovery_plan::pinned;
-use quorate_ops::incarnation::{IncarnationPlan, Known, agent_addresses};
+use quorate_ops::guide::plan_draft::Choices;
 use quorate_ops::settle::{self, Inquiry};
-use quorate_ops::signing::{Signer, guard};
 use quorate_proto::shell;
 
 use super::charter::{Submission, signed_by, submit};
@@ -74,38 +70,9 @@ pub(super) struct SettlementArgs {
 }
 
 impl SettlementArgs {
-    /// Returns the charter that the kept log must hold.
-    pub(super) fn trusted(&self, env: &Env) -> Result<Option<Charter>, Failure> {
-        self.charter
-            .as_deref()
-            .map_or_else(|| pinned(env), |path| files::read_charter(path).map(Some))
-    }
-
-    /// Asks the agents, and puts the result into a new plan from `logs`, unless they already follow
-    /// the one in `out`.
-    pub(super) fn add_to(
-        &self,
-        plan: &mut IncarnationPlan,
-        (logs, out): (&[PathBuf], &Path),
-        (key, release): (Option<&Path>, &Release),
-        env: &Env,
-    ) -> Result<(), Failure> {
-        let context = env.context()?;
-        let mut known = Known::default();
-        let mut inquiry = self.sources.inquiry();
-        inquiry.addresses.extend(agent_addresses(logs, &context));
-        inquiry.lost = plan.lost_agents();
-        known.survey = settle::survey(&context, plan.previous_charter(), &inquiry)?;
-        if plan.resume(out, &known.survey) {
-            return Ok(());
-        }
-        known.pinned = pinned(env)?;
-        // A planner needs no key, and `recover sign` reports a guard that is unusable.
-        let guard = Signer::of(key, &context).ok().and_then(|signer| guard::of(&signer).ok());
-        let signed = guard.map(|(guard, _)| plan.highest_signed(&guard, release)).transpose()?;
-        let asked = self.incarnation.and_then(|number| Incarnation::new(number.get() - 1).ok());
-        known.incarnation = signed.flatten().max(asked);
-        plan.settle(logs, &known)
+    pub(super) fn choices(&self) -> Choices {
+        let (charter, inquiry) = (self.charter.clone(), self.sources.inquiry());
+        Choices { charter, incarnation: self.incarnation, inquiry, ..Choices::default() }
     }
 }
 
@@ -179,6 +146,8 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
 
 #[cfg(test)]
 mod tests {
+    use quorate_ops::incarnation::agent_addresses;
+
     use super::*;
 
     #[test]

@@ -1,9 +1,7 @@
 //! A declaration in a recovery plan, as operators review it before they sign.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::STAYS_OFF;
 use quorate_ops::proposal::bundle::Bundle;
-use quorate_ops::proposal::start_wait::{attest_staying_off, attest_ungated};
 use quorate_proto::pb::v1::MemberPosition;
 use serde::Serialize;
 
@@ -62,36 +60,6 @@ impl BundleView {
             overrides: overrides.collect(),
             warnings: review.warnings.clone(),
         })
-    }
-
-    /// Returns the facts that an operator attests and accepts by signing.
-    pub(crate) fn attestation(&self) -> Vec<String> {
-        let Self { cluster, survivor, accepted_loss, .. } = self;
-        let dead = self.dead.join(", ");
-        let mut lines = vec![
-            format!(
-                "You declare {dead} of {cluster} dead. They must stay off until {survivor} has started."
-            ),
-            format!("You accept a data loss of {accepted_loss} in {cluster}."),
-        ];
-        let former =
-            self.params.iter().filter_map(|it| it.strip_prefix("former ")?.split(' ').next());
-        lines
-            .extend(former.map(|host| format!("You attest that the replaced host {host} is off.")));
-        let staying = self.params.iter().filter_map(|it| {
-            it.strip_suffix(STAYS_OFF)?.strip_suffix(" attest:")?.split(' ').nth(1)
-        });
-        lines.extend(attest_staying_off(&Vec::from_iter(staying.map(str::to_owned))));
-        let ungated =
-            self.params.iter().filter_map(|it| it.strip_prefix("ungated ")?.split(' ').next());
-        lines.extend(ungated.map(attest_ungated));
-        lines.extend(self.overridden());
-        lines
-    }
-
-    /// Says which rules a signer overrides, and why.
-    pub(crate) fn overridden(&self) -> impl Iterator<Item = String> {
-        self.overrides.iter().map(|it| format!("You override {}: {}.", it.rule, it.reason))
     }
 }
 

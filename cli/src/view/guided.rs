@@ -24,7 +24,7 @@ pub(crate) fn draw_screen(paper: &mut Paper, heading: &str, facts: &[(&str, Stri
 }
 
 fn place(next: &Next) -> String {
-    let place = match (next.on, next.name.as_deref()) {
+    match (next.on, next.name.as_deref()) {
         (Place::Operator, Some(name)) => format!("On {name}'s machine"),
         (Place::Operator, None) => "On an operator's machine".to_owned(),
         (Place::Survivor, _) => "As root on each surviving coordinator's host".to_owned(),
@@ -32,11 +32,7 @@ fn place(next: &Next) -> String {
         (Place::Host, None) => "On a dead member's old host".to_owned(),
         (Place::NewHost, Some(name)) => format!("On the new host of {name}"),
         (Place::NewHost, None) => "On each new host".to_owned(),
-    };
-    if next.copy.is_empty() {
-        return place;
     }
-    format!("{place}, with {} copied to the current directory", next.copy.join(" and "))
 }
 
 impl View for Next {

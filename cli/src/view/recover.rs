@@ -13,10 +13,6 @@ use super::last;
 use super::settlement::{OpenSettlement, draw_listing};
 use crate::output::{Paper, Tone, View};
 
-/// The duty of operators whose old hosts do not wait for a suspended survivor.
-const WIPE: &str = "Keep the old hosts off, and wipe them once the cluster serves again: together they \
-                    would certify the old log and start their members.";
-
 /// A step's result, and the commands that follow it.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -103,6 +99,10 @@ pub(crate) struct PlanView {
     /// Whether `declare-dead` shows it, which lacks the options of `recover plan`.
     #[serde(skip)]
     is_guided: bool,
+    #[serde(skip)]
+    duty_to_wipe: Option<String>,
+    #[serde(skip)]
+    abandoned: Vec<String>,
 }
 
 /// An abandon that is signed with a plan.
@@ -115,17 +115,9 @@ struct AbandonView {
     params: Vec<String>,
 }
 
-impl AbandonView {
-    fn describe(&self) -> String {
-        format!("{} of {} ({})", self.target, self.cluster, self.params.join("; "))
-    }
-}
-
 impl PlanView {
     pub(crate) fn of(plan: &IncarnationPlan) -> Self {
-        let (statement, new, old) = (plan.incarnation(), plan.charter(), plan.previous_charter());
-        let removed = old.coordinator.iter().filter(|key| !new.coordinator.contains(key));
-        let added = new.coordinator.iter().filter(|key| !old.coordinator.contains(key));
+        let (statement, new) = (plan.incarnation(), plan.charter());
         let abandons = plan.abandons().iter().map(|it| it.proposal()).map(|it| AbandonView {
             proposal: it.id().to_string(),
             cluster: it.cluster.to_string(),
@@ -148,10 +140,11 @@ impl PlanView {
             kept: statement.size.get(),
             root: super::hex(statement.root.as_bytes()),
             coordinators: new.node_ids().collect(),
-            removed_coordinators: removed.filter_map(|key| old.node_id(key.name())).collect(),
-            new_keys: added.map(ToString::to_string).collect(),
-            wipe_old_hosts: !old.shares_hosts()
-                || new.coordinator.iter().any(|key| !old.coordinator.contains(key)),
+            removed_coordinators: plan.removed_coordinators(),
+            new_keys: plan.new_keys(),
+            wipe_old_hosts: plan.duty_to_wipe().is_some(),
+            duty_to_wipe: plan.duty_to_wipe(),
+            abandoned: plan.abandoned(),
             faults: new.faults,
             signed_by: plan.signers().iter().map(ToString::to_string).collect(),
             missing_signatures: plan.missing_signatures(),
@@ -168,53 +161,6 @@ impl PlanView {
     /// Leaves out the advice that only `recover plan` can follow.
     pub(crate) fn guided(self) -> Self {
         Self { is_guided: true, ..self }
-    }
-
-    /// Returns the facts that an operator attests by signing.
-    pub(crate) fn attestation(&self) -> Vec<String> {
-        let mut lines = vec![
-            format!(
-                "You attest that the hosts of the removed coordinators ({}) are powered off,",
-                list(&self.removed_coordinators)
-            ),
-            "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
-        ];
-        lines.extend(self.side_effects());
-        lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
-        lines
-    }
-
-    fn side_effects(&self) -> Vec<String> {
-        let mut lines = Vec::from_iter(self.wipe_old_hosts.then(|| WIPE.to_owned()));
-        lines.extend(self.upgrade.iter().cloned());
-        lines.extend(self.report.settlement.iter().flat_map(super::settlement::attest_plan));
-        lines.extend(self.settles.iter().map(|line| format!("You settle {line}")));
-        lines.extend(self.abandons.iter().map(|it| {
-            format!("You abandon {}: its executors on the lost hosts act no more.", it.describe())
-        }));
-        lines
-    }
-
-    /// Returns what a signer gives up or risks besides the declarations and the hosts that are `off`.
-    pub(crate) fn concessions(mut self, off: &[String]) -> Vec<String> {
-        if let Some(listing) = &mut self.report.settlement {
-            listing.unknown.retain(|unknown| !off.contains(&unknown.agent));
-        }
-        let (mut lines, report) = (self.side_effects(), &self.report);
-        lines
-            .extend(self.new_keys.iter().map(|key| format!("You trust the new coordinator {key}")));
-        lines.extend(self.declarations.iter().flat_map(BundleView::overridden));
-        lines.extend(report.lost.iter().map(|leaf| format!("Quorate forgets {}", leaf.summary)));
-        if report.open_proposals > 0 {
-            lines.push(format!("Open proposals that end: {}.", report.open_proposals));
-        }
-        let obstacles = report.obstacles.iter();
-        lines.extend(
-            obstacles
-                .map(|it| format!("{} would wait for {}: {}", it.cluster, it.cause, it.remedy)),
-        );
-        lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
-        lines
     }
 }
 
@@ -246,15 +192,15 @@ impl View for PlanView {
                 "carried over: older agents of {cluster} know all joins up to leaf {index}"
             ));
         }
-        for abandon in &self.abandons {
-            paper.line(format_args!("abandoned with this plan: {}", abandon.describe()));
+        for abandon in &self.abandoned {
+            paper.line(format_args!("abandoned with this plan: {abandon}"));
         }
         for it in &report.obstacles {
             paper.line(format_args!("{} would wait for {}: {}", it.cluster, it.cause, it.remedy));
         }
         warn(paper, &self.upgrade);
         warn(paper, &report.warnings);
-        warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());
+        warn(paper, self.duty_to_wipe.as_slice());
         report.settlement.iter().for_each(|it| draw_listing(it, self.is_guided, paper));
         self.settles.iter().for_each(|line| paper.line(format_args!("The plan sets {line}")));
         self.declarations.iter().for_each(|declaration| declaration.draw(paper));

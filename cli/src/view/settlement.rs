@@ -3,32 +3,11 @@
 use quorate_attest::id::Origin;
 use quorate_attest::wording;
 use quorate_ops::settle::{self, AGENT_OPTION, Listing, NONE_HEARD};
+pub(crate) use quorate_ops::settle::{ATTEST_ONE_WRITER, attest_plan};
 use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse};
 use serde::Serialize;
 
 use crate::output::{Paper, Tone, View};
-
-/// The attestation for a settlement, which stops no member by itself.
-pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \
-    or cluster can take writes. Count a stopped one too, unless the settled log has it dead, \
-    isolated with gate=closed, or on a replaced host. First stop any other, and isolate it so or \
-    declare it dead. A member that this declares dead or isolates \
-    may have taken writes since the restore. They are lost with its data, so keep that.";
-
-/// Returns what the signers of a plan attest about the agents that were not heard, and about its
-/// differences: a member may have become the writer under an earlier restore.
-pub(crate) fn attest_plan(listing: &Listing) -> impl Iterator<Item = String> {
-    let agents: Vec<_> = listing.unknown.iter().map(|it| it.agent.as_str()).collect();
-    let unheard = (!agents.is_empty()).then(|| {
-        format!(
-            "You attest that each member whose agent was not heard ({}) is stopped, or has not \
-             been promoted or started alone since the kept log ends.",
-            agents.join(", ")
-        )
-    });
-    let settles = !listing.differences.is_empty();
-    unheard.into_iter().chain(settles.then(|| ATTEST_ONE_WRITER.to_owned()))
-}
 
 impl View for Listing {
     fn draw(&self, paper: &mut Paper) {

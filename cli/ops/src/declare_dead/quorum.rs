@@ -27,13 +27,13 @@ pub struct Quorum {
 
 impl Quorum {
     /// Asks each coordinator, and then all of them as a quorum. If none answers, that call gets its whole
-    /// timeout unless the silence `is_expected`.
+    /// timeout.
     ///
     /// # Errors
     /// They refuse the caller, or only full disks keep them from a quorum.
-    pub(crate) async fn ask(session: &Session, is_expected: bool) -> Result<Self, Failure> {
+    pub(crate) async fn ask(session: &Session) -> Result<Self, Failure> {
         tokio::select! {
-            asked = Box::pin(Self::ask_all(session, is_expected)) => asked,
+            asked = Box::pin(Self::ask_all(session)) => asked,
             Some(lost) = Box::pin(Self::ask_survivors(session)) => Ok(lost),
         }
     }
@@ -51,14 +51,14 @@ impl Quorum {
         Some(Self { answers, refusal: Some(refusal) }).filter(Self::is_minority)
     }
 
-    async fn ask_all(session: &Session, is_expected: bool) -> Result<Self, Failure> {
+    async fn ask_all(session: &Session) -> Result<Self, Failure> {
         let each = session.client.clone().with_deadline(ANSWER_WITHIN);
         let answers = each.status_everywhere().await;
         Self::check_disks(&answers)?;
         let answers = answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect();
         let mut quorum = Self { answers, refusal: None };
         // Too few coordinators elect no leader, however long the call waits.
-        let is_plain = quorum.is_minority() && (is_expected || !quorum.answers.is_empty());
+        let is_plain = quorum.is_minority() && !quorum.answers.is_empty();
         let client = if is_plain { &each } else { &session.client };
         let request =
             GetStatusRequest { consistency: Consistency::Linearizable.into(), with_hashes: false };

@@ -12,7 +12,7 @@ use quorate_proto::pb::v1 as pb;
 use super::report::{Next, Report, StartView};
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
-use crate::incarnation::{Applied, Collection, IncarnationPlan, Verified};
+use crate::incarnation::{IncarnationPlan, Verified};
 use crate::session::{Options, Session};
 use crate::signing::{Signer, guard};
 
@@ -27,9 +27,7 @@ pub enum Output<'a> {
     Proposal(&'a pb::Proposal),
     Report(&'a Report),
     Start(&'a StartView),
-    Collected(&'a Collection),
     Plan(&'a IncarnationPlan),
-    Applied(&'a Applied),
     Verified(&'a Verified),
 }
 

@@ -13,6 +13,7 @@ pub mod intent;
 pub mod late_vote;
 pub mod limits;
 pub mod newcomer;
+pub mod plan_draft;
 mod preflight;
 pub mod propose;
 pub mod recovery_plan;

@@ -37,8 +37,6 @@ pub struct Next {
     pub name: Option<String>,
     /// Its purpose.
     pub why: String,
-    /// The files that must be in the command's directory.
-    pub copy: Vec<String>,
     /// The words that the person must replace.
     pub placeholders: Placeholders,
     /// The command, quoted for a shell.
@@ -67,7 +65,6 @@ impl Next {
             on,
             name: name.map(str::to_owned),
             why: why.to_owned(),
-            copy: Vec::new(),
             placeholders: &[],
             command: shell::command(&arguments),
             arguments,
@@ -103,10 +100,6 @@ impl Next {
         Self { command: renderer.command(operation), ..next }
             .with_placeholders(Renderer::placeholders(operation))
             .optional(is_alternative || only_looks)
-    }
-
-    pub(super) fn with_files(self, files: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        Self { copy: files.into_iter().map(Into::into).collect(), ..self }
     }
 
     pub(super) fn with_placeholders(self, placeholders: Placeholders) -> Self {

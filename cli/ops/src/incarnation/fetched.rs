@@ -14,7 +14,7 @@ use crate::{files, signing};
 
 /// Collections in a temporary directory, which is removed with this value.
 pub(crate) struct Fetched {
-    pub(crate) directory: PathBuf,
+    directory: PathBuf,
     pub(crate) collections: Vec<PathBuf>,
 }
 

@@ -97,6 +97,6 @@ pub(crate) async fn run(own: Args, env: &Env) -> CommandResult {
         ..super::Args::default()
     };
     let chosen = RestoreOptions { source: own.source, member: own.member, again: own.again };
-    let (asked, inner) = ((options(&args, env), chosen), nested(env));
+    let (asked, inner) = ((options(&args), chosen), nested(env));
     Box::pin(restore(asked, env, &inner, &Nested { args: &args, env: &inner })).await
 }

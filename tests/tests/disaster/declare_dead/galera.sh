@@ -90,7 +90,7 @@ until [ "$STAGE" = new-hosts ]; do
     take_steps
     next_report
 done
-await_runs ana ben host1
+await_runs ana ben
 says 'Cluster kv serves. Still declared dead: n2, n3' jq -r .summary report
 
 insert 1

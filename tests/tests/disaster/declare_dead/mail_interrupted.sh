@@ -59,7 +59,13 @@ reboot
 # ben does not promise as much, and makes his own plan. ana is asked anew.
 eventually exits 6 on_machine ben "${SIGN[@]}"
 has 'add --stays-off n2,n3'
+begin ana quorate declare-dead kv --stays-off n2,n3 --confirm=kv
+shows ana "On ben's machine"
 says 'needs 1 more signature' on_machine ben "${SIGN[@]}" --new-plan --no-wait
+# The flags of a run that has waited sign nothing anew.
+exits 6 wait "${PIDS[ana]}"
+unset 'PIDS[ana]'
+shows ana 'came up after this run began'
 exits 6 on_machine ana quorate declare-dead kv
 has 'add --powered-off n2,n3'
 begin ana "${SIGN[@]}"

@@ -7,13 +7,6 @@ fn no_host_is_suspended_and_no_plan_is_signed_without_an_explicit_word() {
     manual::run_script(&["disaster/declare_dead/refusals"], "", "5m");
 }
 
-#[test]
-#[ignore = "a minute"]
-fn a_half_copied_file_is_awaited_and_a_waiting_run_signs_nothing_anew() {
-    let scripts = ["disaster/declare_dead/refusals", "disaster/declare_dead/files"];
-    manual::run_script(&scripts, "", "10m");
-}
-
 /// The members are FAKES.
 #[test]
 #[ignore = "two minutes; needs python3 and jq"]

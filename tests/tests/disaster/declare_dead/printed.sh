@@ -17,34 +17,19 @@ type_at() {
     PIDS[$1]=$!
 }
 
-# Copies the newest file named $1 to the machine $2.
-copy_to() {
-    local file newest=
-    for file in {ana,ben,host1,new-n2,new-n3}/"$1"; do
-        if [ -e "$file" ] && [[ -z $newest || $file -nt $newest ]]; then newest=$file; fi
-    done
-    [ -n "$newest" ] && { [ "$newest" = "$2/$1" ] || cp "$newest" "$2/$1"; }
-}
-
 # Takes one step of a report, given as JSON.
 take() {
-    local on name machine file words n
+    local on name machine words n
     read -r on name < <(jq -r '"\(.on) \(.name // "ana")"' <<< "$1")
     case $on in
         operator) machine=$name ;;
-        survivor) machine=host1 ;;
         new-host) machine=new-$name ;;
         *) return ;;
     esac
     # The third operator is away.
     [ "$machine" != chen ] || return 0
-    for file in $(jq -r '.copy[]' <<< "$1"); do
-        # An optional line may name a file that has been used up.
-        if jq -e .optional <<< "$1"; then copy_to "$file" "$machine" || true; else eventually copy_to "$file" "$machine"; fi
-    done
     if jq -e .optional <<< "$1"; then return; fi
     mapfile -t words < <(jq -r '.arguments[], .answers[]' <<< "$1")
-    words=("${words[@]/#\/etc\/quorate\//}")
     if [ "$on" = new-host ]; then
         n=${name#n}
         words=("${words[@]/%HOST:PORT/$(address "$n")}")

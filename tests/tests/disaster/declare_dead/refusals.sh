@@ -5,30 +5,26 @@
 POLL_SECONDS=0.3
 deploy
 eventually quorate log export > /dev/null
-HOST=(quorate declare-dead kv --no-wait --config prod/coordinator-1/coordinator.toml)
+is_running() { refused 'is not suspended' quorate recover abort --coordinator 1; }
 
-exits 7 "${HOST[@]}" --suspend
-has 'have a quorum, so this host is not suspended'
+exits 7 quorate declare-dead kv --suspend --no-wait
+is_running
 refused 'no cluster is named db.*kv' quorate declare-dead db
 
+# Stray files of another recovery change nothing.
+echo stray | tee recovery.plan > coordinator-1.collection
 stop prod/coordinator-2 prod/coordinator-3
-exits 4 quorate declare-dead kv
-has 'start them instead.*surviving coordinator.*quorate declare-dead kv --config /etc/quorate/'
+eventually refused 'start them instead.*quorate declare-dead kv --suspend' quorate declare-dead kv
+exits 4 quorate declare-dead kv --confirm=kv --powered-off coordinator/2,coordinator/3
+is_running
 
-exits 6 "${HOST[@]}" --confirm=kv
-has 'help quorate declare-dead kv .* --suspend'
-test ! -e coordinator-1.collection
+exits 6 quorate declare-dead kv --suspend --confirm=kv
+has 'help quorate declare-dead kv --suspend --powered-off coordinator/2,coordinator/3 --confirm=kv'
+[ "$(cat recovery.plan coordinator-1.collection)" = $'stray\nstray' ]
+quorate recover abort --coordinator 1
 
-says 'coordinator-1.collection copied' "${HOST[@]}" --suspend
-exits 6 quorate declare-dead kv --confirm=kv
-has 'help quorate declare-dead kv --powered-off coordinator/2,coordinator/3 --confirm=kv'
-test ! -e recovery.plan
-
-# The keys of a new host are made once.
-JOIN=(quorate declare-dead kv --no-wait --join n2 --network "$NETWORK")
-says 'n2.request asks for: agent of kv/n2' "${JOIN[@]}"
-cp n2.request first.request
-"${JOIN[@]}"
-cmp n2.request first.request
-refused 'add --into' "${JOIN[@]}" --coordinator "$(at 30)"
+# Without a mailbox, the command names the steps that need none.
+stop prod/coordinator-1
+exits 4 quorate declare-dead kv --timeout 2s
+has 'start them instead.*surviving coordinator.*needs the mailbox.*recover plan.*quorate recover collect --out'
 echo passed

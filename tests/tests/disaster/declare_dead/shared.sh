@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Two of three shared hosts are lost. Each machine is a directory, and each operator signs with one key.
-# After the page's line, only printed lines run, and only the files that they name are copied.
+# After the page's line, only printed lines run.
 
 # shellcheck disable=SC2119 # It takes the charter of `init` as it is.
 found
@@ -25,7 +25,7 @@ until [ "$STAGE" = "done" ]; do
     take_steps
     next_report
 done
-await_runs ana ben host1 new-n2 new-n3
+await_runs ana ben new-n2 new-n3
 
 write 3 grown
 for n in 1 2 3; do holds_all "$n"; done

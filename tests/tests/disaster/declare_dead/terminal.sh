@@ -2,7 +2,6 @@
 # Two of three shared hosts are lost. The operators answer prompts in one terminal, so no run waits for another.
 
 LINE='quorate declare-dead kv --no-wait'
-HOST="$LINE --config host1/coordinator/coordinator.toml"
 
 # Runs the line $1 in a terminal, and types the remaining arguments as its answers.
 answering() { printf '%s\n' "${@:2}" | NO_COLOR=1 script -qec "$1" /dev/null | tr -d '\r'; }
@@ -12,21 +11,19 @@ write 2 before
 sleep 5
 power_off host2 host3
 rm -r host2 host3
+eventually refused 'kv --no-wait --suspend' quorate declare-dead kv --no-wait
 exits 6 answering "$LINE" n
+refused 'is not suspended' quorate recover abort --coordinator 1
 
-exits 6 answering "$HOST" n
-test ! -e coordinator-1.collection
-# An operator's key is on that host, so the run goes on to the plan.
-exits 6 answering "$HOST" y n2
-has 'Coordinator 1 is suspended.*without your word that n2,n3 are powered off'
+exits 6 answering "$LINE" y n2
+has 'without your word that n2,n3 are powered off'
 exits 6 answering "$LINE --confirm=db" n2,n3
-test ! -e recovery.plan
 says 'survivor +n1.*add the word stays-off.*needs 1 more signature' answering "$LINE" 'n2,n3 stays-off'
 # The names alone do not say that the hosts stay off.
 exits 6 answering "$LINE --context ben" 'n3 n2'
 has 'STAY off until the survivor has started: n2, n3.*are powered off, and stay off'
-says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2 stays-off'
-says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$HOST"
+says "Only the plan's author" answering "$LINE --context ben" 'n3 n2 stays-off'
+says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$LINE"
 write 1 after
 
 for n in 2 3; do

@@ -82,7 +82,7 @@ impl Operator<'_, '_> {
     }
 
     /// Makes the coordinator on `host` the only one. `collected` is the output of its first command.
-    fn plan_and_apply(&mut self, host: Host, collected: &str) -> Checked {
+    pub(super) fn plan_and_apply(&mut self, host: Host, collected: &str) -> Checked {
         let others = self.other_coordinators(host);
         self.testbed.power_off(&others)?;
         self.testbed.reboot_if_due(Interruption::RebootCollected, host)?;

@@ -33,9 +33,7 @@ struct Report {
 #[serde(rename_all = "kebab-case")]
 enum Stage {
     NoQuorum,
-    Collected,
     SignPlan,
-    Apply,
     Applied,
     Advice,
     Vote,
@@ -54,7 +52,7 @@ enum Machine {
     Operator,
 }
 
-/// One command of a report. Its files need no copying, because the lab's hosts share a directory.
+/// One command of a report.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Next {
@@ -99,9 +97,12 @@ impl Operator<'_, '_> {
         let (mut due, mut has_signed) = (VecDeque::from([first]), false);
         let (mut is_answered, mut unapplied) = (false, survivor);
         while let Some(next) = due.pop_front().filter(|_| self.began.0.elapsed() < self.limit) {
-            let host = survivor.filter(|_| next.on == Machine::Survivor);
-            let output = if host.is_some() || is_answered {
-                self.answer(host.unwrap_or(Host::WORKSTATION), &next.command, &next.answers)?
+            if let Some(host) = unapplied.filter(|_| next.on == Machine::Survivor) {
+                let collected = self.insist(host, &next.command)?;
+                return self.plan_and_apply(host, &collected);
+            }
+            let output = if is_answered {
+                self.answer(&next.command, &next.answers)?
             } else {
                 self.read_and_answer(&next.command, stays_off)?
             };
@@ -109,12 +110,7 @@ impl Operator<'_, '_> {
             // The last signer's run applies the plan, and goes on at once if that has no declaration.
             let is_applied = report.as_ref().map_or_else(
                 |_| has_signed && unapplied.is_some() && self.has_quorum(),
-                |it| {
-                    !matches!(
-                        it.stage,
-                        Stage::NoQuorum | Stage::Collected | Stage::SignPlan | Stage::Apply
-                    )
-                },
+                |it| !matches!(it.stage, Stage::NoQuorum | Stage::SignPlan),
             );
             if let Some(host) = unapplied.take_if(|_| is_applied) {
                 self.resume_coordinator(host)?;
@@ -136,14 +132,13 @@ impl Operator<'_, '_> {
             match report.stage {
                 Stage::NoQuorum if survivor.is_none() => return Ok(()),
                 Stage::NoQuorum => {}
-                Stage::Collected | Stage::SignPlan => {
-                    is_answered = report.stage == Stage::SignPlan;
-                    has_signed |= is_answered;
+                Stage::SignPlan => {
+                    (has_signed, is_answered) = (true, true);
                     if let Some(host) = survivor {
                         self.testbed.reboot_if_due(Interruption::RebootCollected, host)?;
                     }
                 }
-                Stage::Apply | Stage::Vote => (has_signed, is_answered) = (true, true),
+                Stage::Vote => (has_signed, is_answered) = (true, true),
                 Stage::Applied => {}
                 Stage::Advice | Stage::Failed => {
                     self.setback = Some((report.summary, Some(Part::Alone)));
@@ -163,7 +158,7 @@ impl Operator<'_, '_> {
 
     /// Runs the first signer's command, who reads what is asked before answering, and may attest more.
     pub(super) fn read_and_answer(&mut self, command: &str, stays_off: bool) -> Checked<Output> {
-        let output = self.answer(Host::WORKSTATION, command, &[])?;
+        let output = self.answer(command, &[])?;
         let asked = Refusal::read(&output.stderr).unwrap_or_default().metadata;
         let Some(flags) = asked.get("flags") else { return Ok(output) };
         if asked.get("cost").is_some_and(|cost| printed::asks_for_wipe(cost)) {
@@ -174,15 +169,11 @@ impl Operator<'_, '_> {
             }
         }
         let flags = if stays_off { flags.replace(POWERED_OFF, STAYS_OFF) } else { flags.clone() };
-        self.answer(
-            Host::WORKSTATION,
-            command,
-            &Vec::from_iter(flags.split(' ').map(str::to_owned)),
-        )
+        self.answer(command, &Vec::from_iter(flags.split(' ').map(str::to_owned)))
     }
 
     /// Makes the attestations among `answers` true, and runs `command` with them.
-    fn answer(&mut self, host: Host, command: &str, answers: &[String]) -> Checked<Output> {
+    fn answer(&mut self, command: &str, answers: &[String]) -> Checked<Output> {
         let mut attested = Vec::new();
         for (flag, event) in [(POWERED_OFF, Event::PoweredOff), (STAYS_OFF, Event::StaysOff)] {
             let Some(names) = answers.iter().skip_while(|it| *it != flag).nth(1) else { continue };
@@ -194,7 +185,7 @@ impl Operator<'_, '_> {
         }
         let line = format!("{command} {OPTIONS} {}", answers.join(" "));
         let interrupted = self.testbed.interrupted;
-        let output = self.run(host, line.trim_end(), COMMAND_MAX);
+        let output = self.run(Host::WORKSTATION, line.trim_end(), COMMAND_MAX);
         self.testbed.failed_strike.take().map_or(Ok(()), Err)?;
         if self.testbed.interrupted != interrupted {
             self.begin_again();

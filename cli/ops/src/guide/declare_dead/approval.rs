@@ -114,7 +114,7 @@ impl Guide<'_> {
             return Err(Failure::usage(
                 "--approve needs a coordinator's mailbox, and none answers",
             )
-            .help("repeat this command, or leave out --approve to join by files"));
+            .help("repeat this command, or join the hosts with `quorate join`"));
         };
         let lines = self.exchange_requests(mailbox, charter, absent).await;
         let mut lines = lines.inspect_err(|_| self.memory.growth.mailbox = None)?;
@@ -281,7 +281,6 @@ impl Guide<'_> {
             }
             None => return self.await_issuer("requested").await.map(Some),
         };
-        self.memory.growth.is_online = true;
         Box::pin(self.fetch_settings(old)).await;
         if self.sign_amendment(&mut signed, old, &requests)? {
             self.session.client.post_letter(mailbox, &topic, signed.to_bytes()).await?;

@@ -107,13 +107,13 @@ impl Guide<'_> {
             console.ask(&format!("To sign, make sure of that, and type their names {answer}: "))?;
         match answered(&hosts, &typed, seconds.is_some()) {
             Some(hosts) => Ok((hosts, confirm)),
-            None => Err(unattested(&hosts, &self.way_back())),
+            None => Err(unattested(&hosts, self.way_back())),
         }
     }
 
     /// Returns the way to drop a text that another operator has signed.
-    fn way_back(&self) -> String {
-        if self.memory.has_quorum { "veto the proposal".to_owned() } else { self.without_plan() }
+    fn way_back(&self) -> &'static str {
+        if self.memory.has_quorum { "veto the proposal" } else { "add --new-plan" }
     }
 
     /// Gives a missing confirmation the complete command, which also attests `hosts`.

@@ -5,34 +5,28 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{ListProposalsRequest, ProposalState, RecoveryStage};
 use quorate_proto::planner::Agenda;
 
 use super::attested::Attested;
 use super::reporter::{Turn, more};
-use super::survivor::{START_THEM, follows};
-use super::{Guide, here, remote, unsigned};
+use super::{Guide, Options, START_THEM, remote, unsigned};
 use crate::advice::read;
 use crate::clock::now_ms;
 use crate::declare_dead::Quorum;
 use crate::failure::exit::Exit;
 use crate::failure::{Failure, LocalReason};
-use crate::files::COORDINATOR_CONFIG;
 use crate::guide::console::Output;
+use crate::guide::plan_draft::Choices;
 use crate::guide::recovery_plan::{self, Signing};
 use crate::guide::report::{Next, Place};
-use crate::incarnation::{Exchange, IncarnationPlan};
+use crate::incarnation::{Declare, IncarnationPlan};
 use crate::mailbox::Mailboxes;
 use crate::proposal;
 
-/// Returns whether the log of `charter` has gone beyond the point at which `plan` could take effect.
-fn is_overtaken(plan: &IncarnationPlan, charter: &Charter) -> bool {
-    let planned = &plan.charter().origin;
-    planned.network == charter.origin.network && planned.incarnation <= charter.origin.incarnation
-}
-
-/// Words the way past a key's earlier signature for an operator who has no files.
+/// Words the way past a key's earlier signature.
 fn with_remote_help(failure: Failure, mailboxes: &Mailboxes) -> Failure {
     if failure.reason != LocalReason::WouldEquivocate.word() {
         return failure;
@@ -44,116 +38,86 @@ fn with_remote_help(failure: Failure, mailboxes: &Mailboxes) -> Failure {
     ))
 }
 
+/// Returns the first step of a recovery without a mailbox, which `lead` introduces.
+pub(super) fn collect(lead: &str) -> Next {
+    let why = format!(
+        "{lead}`recover collect`, `recover plan`, `sign` and `recover apply` do the same with files, \
+         and each prints the next.\nThis takes Quorate's coordinator there out of service until the \
+         recovery, and copies its log. The machine keeps running:"
+    );
+    let line = shell::quorate("recover collect").option("--out", "survivor.collection");
+    Next::new(Place::Survivor, None, &why, &line)
+}
+
+impl Options {
+    /// Returns the choices that leave the clusters and their survivors to the plan.
+    fn choices(&self, stays_off: bool) -> Choices {
+        let (accept_loss, params) = (self.accept_loss, self.params.clone());
+        let declare = Some(Declare { accept_loss, params, stays_off, ..Declare::default() });
+        Choices { reason: self.reason.clone(), declare, ..Choices::default() }
+    }
+
+    fn signing<'a>(&'a self, key: &'a Path) -> Signing<'a> {
+        Signing { key: Some(key), abort: &self.abort, survivor_destroyed: self.survivor_destroyed }
+    }
+}
+
 impl Guide<'_> {
     /// Takes one turn before the coordinators are known to have a quorum and no plan is left to submit.
     pub(super) async fn without_quorum(&mut self) -> Result<Turn, Failure> {
-        let mut files = match Exchange::read(here()) {
-            Ok(files) => files,
-            Err(failure) => return self.reporter.await_file(failure).await,
-        };
-        let has_begun = files.plan.is_some() || !files.collections.is_empty();
-        let uses_mail = !has_begun && self.host.is_none();
-        if uses_mail && !self.memory.survivors.is_empty() {
-            let mailboxes = Mailboxes::among(self.session, self.memory.survivors.clone()).await;
+        let session = self.session;
+        if !self.memory.survivors.is_empty() {
+            let mailboxes = Mailboxes::among(session, self.memory.survivors.clone()).await;
             return Box::pin(self.by_mail(&mailboxes)).await;
         }
         // A suspended coordinator answers only as a mailbox, so finding one ends the other question.
-        let session = self.session;
         let finding = Box::pin(async {
-            let found = if uses_mail { Some(Mailboxes::find(session).await) } else { None };
-            match found {
-                Some(found) if !remote::suspended(&found).is_empty() => Err(Box::new(found)),
-                found => Ok(found),
-            }
+            let found = Mailboxes::find(session).await;
+            if remote::suspended(&found).is_empty() { Ok(found) } else { Err(Box::new(found)) }
         });
-        let asking = Box::pin(async { Ok(Quorum::ask(session, has_begun).await) });
+        let asking = Box::pin(async { Ok(Quorum::ask(session).await) });
         let (mailboxes, quorum) = match tokio::try_join!(finding, asking) {
             Ok((mailboxes, quorum)) => (mailboxes, quorum?),
             Err(mailboxes) => return Box::pin(self.by_mail(&mailboxes)).await,
         };
-        let Some(refusal) = &quorum.refusal else {
-            let first = quorum.answers.iter().take(1).filter(|_| !has_begun);
-            for alarm in first.flat_map(|status| &status.alarms) {
-                self.console.explain(&format!("warning: {}", alarm.message));
+        match &quorum.refusal {
+            Some(refusal) if quorum.is_minority() => {
+                return Box::pin(self.begin(refusal, &quorum, &mailboxes)).await;
             }
-            if let Some(plan) = self.posted_in_force(mailboxes.as_ref()).await? {
-                return Box::pin(self.submit_posted(&plan)).await;
-            }
-            // The plan may have arrived, and been applied, while the coordinators were asked.
-            return match Exchange::read(here()) {
-                Ok(files) => Box::pin(self.submit_plan(files)).await,
-                Err(failure) => self.reporter.await_file(failure).await,
-            };
-        };
-        let plan = files.plan.as_ref();
-        let is_applied = plan.is_some_and(|plan| quorum.answers.iter().any(|it| follows(it, plan)));
-        if !is_applied && !quorum.is_minority() {
-            return Err(refusal.clone());
+            Some(refusal) => return Err(refusal.clone()),
+            None => {}
         }
-        if self.advance_host(plan, &quorum)? {
-            return Ok(Turn::Again);
+        for alarm in quorum.answers.iter().take(1).flat_map(|status| &status.alarms) {
+            self.console.explain(&format!("warning: {}", alarm.message));
         }
-        // The signatures will attest that every other coordinator is off or suspended.
-        let may_plan = has_begun && (is_applied || quorum.answers.is_empty());
-        if !may_plan {
-            return Box::pin(self.begin(refusal, &quorum, mailboxes)).await;
+        if let Some(plan) = self.posted_in_force(&mailboxes).await? {
+            return Box::pin(self.submit_posted(&plan)).await;
         }
-        if let Err(failure) = files.check_copies() {
-            return self.reporter.await_file(failure).await;
-        }
-        files.check_belonging()?;
-        let mut plan = match files.plan.take() {
-            Some(plan) => plan,
-            None => {
-                let plan = self.draft(&files.collections, &here().join(Exchange::PLAN))?;
-                files.retire_outdated()?;
-                plan
-            }
-        };
-        let has_signed = Box::pin(self.sign(&mut plan, None)).await?;
-        if has_signed && self.advance_host(Some(&plan), &quorum)? {
-            return Ok(Turn::Again);
-        }
-        // A coordinator needs a moment to start after the plan is applied.
-        let is_starting = !has_signed && plan.missing_signatures() == 0 && self.opens(&plan);
-        if is_starting && !self.reporter.waits() && self.is_settling() {
-            return self.reporter.pause().await;
-        }
-        self.pass_on(&plan, has_signed).await
+        self.memory.has_quorum = true;
+        Ok(Turn::Again)
     }
 
-    /// Has the survivors suspended: from here if each has a mailbox, and else on their hosts.
+    /// Suspends the survivors if each has a mailbox, and else leaves the recovery to `recover`.
     async fn begin(
         &mut self,
         refusal: &Failure,
         quorum: &Quorum,
-        mailboxes: Option<Mailboxes>,
+        mailboxes: &Mailboxes,
     ) -> Result<Turn, Failure> {
-        let has_all = |found: &Mailboxes| {
-            found.hosts.values().any(|host| host.stage() != RecoveryStage::Retired)
-                && quorum.answers.iter().all(|it| found.hosts.contains_key(&it.coordinator_id))
-        };
-        let Some(mailboxes) = mailboxes.filter(has_all) else {
+        let has_all = mailboxes.hosts.values().any(|host| host.stage() != RecoveryStage::Retired)
+            && quorum.answers.iter().all(|it| mailboxes.hosts.contains_key(&it.coordinator_id));
+        if !has_all {
             return self.ask_to_collect(refusal, quorum);
-        };
+        }
         let alone = mailboxes.hosts.values().filter(|host| host.stage() == RecoveryStage::Alone);
         if !quorum.answers.is_empty() && alone.count() == quorum.answers.len() {
-            return self.suspend(&mailboxes).await;
+            return self.suspend(mailboxes).await;
         }
         // A survivor needs a moment to notice the loss, or another operator has just suspended it.
         if self.is_settling() {
             return self.reporter.pause().await;
         }
         self.ask_to_collect(refusal, quorum)
-    }
-
-    fn advance_host(
-        &mut self,
-        plan: Option<&IncarnationPlan>,
-        quorum: &Quorum,
-    ) -> Result<bool, Failure> {
-        let Some(host) = &mut self.host else { return Ok(false) };
-        host.advance(plan, &quorum.answers, &mut self.reporter, self.console)
     }
 
     /// Returns the name that confirms `plan`. A cluster's name does not stand for another cluster.
@@ -164,11 +128,6 @@ impl Guide<'_> {
             return self.cluster.to_string();
         }
         plan.charter().origin.network.to_string()
-    }
-
-    pub(super) fn on_survivors(&self, why: &str) -> Next {
-        let line = self.reporter.line().option("--config", COORDINATOR_CONFIG);
-        Next::new(Place::Survivor, None, why, &line)
     }
 
     fn ask_to_collect(&mut self, refusal: &Failure, quorum: &Quorum) -> Result<Turn, Failure> {
@@ -182,40 +141,26 @@ impl Guide<'_> {
             None => format!("coordinator {id}"),
         };
         let running = Vec::from_iter(quorum.answers.iter().map(|it| named(it.coordinator_id)));
-        let mut why = "This asks, takes Quorate's coordinator there out of service until the \
-                       recovery, and copies its log. The machine keeps running:"
-            .to_owned();
+        let mut lead = "This command needs the mailbox of each surviving coordinator.\n".to_owned();
         if running.is_empty() {
             summary += "\nIf a surviving host is still starting, run this again. If every coordinator's \
                  store is lost, begin with `quorate restore BACKUP`.";
         } else {
-            why = format!("Still running: {}.\n{why}", running.join(", "));
+            lead = format!("Still running: {}.\n{lead}", running.join(", "));
         }
-        let next = self.on_survivors(&why).answered(vec!["--suspend".to_owned()]);
-        self.reporter.end(("no-quorum", summary), vec![next], Exit::NoQuorum)
+        self.reporter.end(("no-quorum", summary), vec![collect(&lead)], Exit::NoQuorum)
     }
 
-    /// Makes a plan from `collections`, for the file `out`.
-    pub(super) fn draft(
-        &mut self,
-        collections: &[PathBuf],
-        out: &Path,
-    ) -> Result<IncarnationPlan, Failure> {
+    /// Makes a plan from `collections`.
+    pub(super) fn draft(&mut self, collections: &[PathBuf]) -> Result<IncarnationPlan, Failure> {
         let (key, _) = self.keys()?.swap_remove(0);
-        let mut plan = self.commands.draft_plan(collections, out, &key)?;
+        let signing = self.args.signing(&key);
+        let mut plan = self.args.choices(false).draft(collections, None, &signing, self.console)?;
         if !self.strengthened(Attested::by_signing(&plan)).staying.is_empty() {
-            self.commands.declare_staying_off(&mut plan, &key)?;
+            self.args.choices(true).declare_in(&mut plan, Some(&key), self.console)?;
         }
         self.memory.has_planned = true;
         Ok(plan)
-    }
-
-    /// Returns the way to go on without the plan that is there.
-    pub(super) fn without_plan(&self) -> String {
-        if here().join(Exchange::PLAN).exists() {
-            return format!("move {} away", Exchange::PLAN);
-        }
-        "add --new-plan".to_owned()
     }
 
     pub(super) fn check_cluster(&self, charter: &Charter) -> Result<(), Failure> {
@@ -224,22 +169,20 @@ impl Guide<'_> {
         }
         let (network, cluster) = (&charter.origin.network, &self.cluster);
         Err(Failure::usage(format!("{network} has no cluster named {cluster}"))
-            .help("correct the name, or move another deployment's files out of this directory"))
+            .help("correct the name, or choose the deployment with --context"))
     }
 
     /// Refuses an existing plan if the caller's options rule out a vote for one of its declarations.
     fn check_limits(&self, plan: &IncarnationPlan) -> Result<(), Failure> {
-        let help = format!(
-            "leave those options out to sign the plan as it is, or {} to make your own",
-            self.without_plan()
-        );
+        let help =
+            "leave those options out to sign the plan as it is, or add --new-plan to make your own";
         for proposal in plan.declarations().iter().map(|it| it.proposal()) {
             let mut limits = self.args.limits(proposal.kind);
             if proposal.cluster != self.cluster {
                 // The parameters and the members' names are those of this cluster.
                 (limits.params, limits.off) = Default::default();
             }
-            limits.check(proposal, &[]).map_err(|refusal| refusal.help(help.clone()))?;
+            limits.check(proposal, &[]).map_err(|refusal| refusal.help(help))?;
         }
         Ok(())
     }
@@ -250,7 +193,7 @@ impl Guide<'_> {
         let mut terms = vec![format!("{signer} {} {:?}", kept.root, kept.suspensions())];
         let params = plan.declarations().iter().flat_map(|it| &it.proposal().param);
         terms.extend(params.map(ToString::to_string));
-        terms.extend(self.commands.attestation(plan));
+        terms.extend(plan.attestation());
         terms
     }
 
@@ -266,25 +209,23 @@ impl Guide<'_> {
         self.console.explain(START_THEM);
         let question = recovery_plan::question(plan, Vec::new(), self.name_for(plan));
         let (shown, saved) = (Attested::by_signing(plan), plan.avoidable_seconds());
-        let hosts =
-            self.agree(shown.clone(), saved.filter(|_| is_own), &question).map_err(|it| {
-                self.completed(it.with("cost", self.commands.attestation(plan).join(" ")), &shown)
-            })?;
+        let hosts = self
+            .agree(shown.clone(), saved.filter(|_| is_own), &question)
+            .map_err(|it| self.completed(it.with("cost", plan.attestation().join(" ")), &shown))?;
         if hosts != shown {
-            self.commands.declare_staying_off(plan, key)?;
+            self.args.choices(true).declare_in(plan, Some(key), self.console)?;
         }
         Ok(self.args.confirm.is_none() || self.has_waited())
     }
 
-    /// Shows the plan to each key that it lacks, asks, and signs. Without `mailboxes` it also saves the
-    /// plan. Returns whether any key signed.
+    /// Shows the plan to each key that it lacks, asks, and signs. Returns whether any key signed.
     pub(super) async fn sign(
         &mut self,
         plan: &mut IncarnationPlan,
-        mailboxes: Option<&Mailboxes>,
+        mailboxes: &Mailboxes,
     ) -> Result<bool, Failure> {
         self.check_cluster(plan.charter())?;
-        let (path, mut has_signed) = (here().join(Exchange::PLAN), false);
+        let mut has_signed = false;
         for (key, name) in self.keys()? {
             if plan.missing_signatures() == 0 || plan.signers().contains(&name) {
                 continue;
@@ -294,55 +235,35 @@ impl Guide<'_> {
             if !is_own && !has_signed {
                 self.check_limits(plan)?;
             }
-            let (abort, survivor_destroyed) = (&self.args.abort, self.args.survivor_destroyed);
-            let signing = Signing { key: Some(&key), abort, survivor_destroyed };
-            let mut signer = signing.prepare(plan, self.console)?;
+            let mut signer = self.args.signing(&key).prepare(plan, self.console)?;
             // Operators who begin at once have each read the terms in a plan of their own.
-            let is_agreed = mailboxes.is_some() && self.memory.agreed == self.terms(plan, &name);
+            let is_agreed = self.memory.agreed == self.terms(plan, &name);
             let is_read = !is_agreed && self.review_plan(plan, &key, is_own)?;
             self.memory.agreed = self.terms(plan, &name);
-            if let Some(mailboxes) = mailboxes {
-                if !has_signed && Box::pin(self.is_outdated(plan)).await {
-                    return Ok(false);
-                }
-                if is_first && !is_read {
-                    let checked = plan.check_unread(recovery_plan::pinned(self.console)?.as_ref());
-                    checked.map_err(|it| it.help("run this at a terminal, without --confirm"))?;
-                }
-                signer.release.aborted.extend(remote::aborted(mailboxes, plan.previous_charter()));
-                signer.sign(plan, self.console).map_err(|it| with_remote_help(it, mailboxes))?;
-            } else {
-                // Before the guard records a signature that could not be saved.
-                plan.write(&path)?;
-                if is_first && !is_read {
-                    recovery_plan::check_unread(plan, &path, self.console)?;
-                }
-                signer.sign(plan, self.console)?;
-                plan.write(&path)?;
+            if !has_signed && Box::pin(self.is_outdated(plan)).await {
+                return Ok(false);
             }
+            if is_first && !is_read {
+                let checked = plan.check_unread(recovery_plan::pinned(self.console)?.as_ref());
+                checked.map_err(|it| it.help("run this at a terminal, without --confirm"))?;
+            }
+            signer.release.aborted.extend(remote::aborted(mailboxes, plan.previous_charter()));
+            signer.sign(plan, self.console).map_err(|it| with_remote_help(it, mailboxes))?;
             has_signed = true;
         }
         Ok(has_signed)
     }
 
-    /// Returns the summary and the steps for the signatures that `plan` lacks, which need `files`.
-    pub(super) fn ask_to_sign(
-        &self,
-        plan: &IncarnationPlan,
-        files: &[&str],
-    ) -> (String, Vec<Next>) {
+    /// Asks for the signatures that `plan` lacks.
+    pub(super) async fn ask_to_sign(&mut self, plan: &IncarnationPlan) -> Result<Turn, Failure> {
         let (missing, hosts) = (plan.missing_signatures() as usize, Attested::by_signing(plan));
         let answers = hosts.answers(Some(self.name_for(plan).as_str()));
         let why = hosts.introduce("This shows it, and signs:".to_owned());
         let names = unsigned(plan.charter(), |name| plan.signers().contains(name));
         let steps = self.by_each(&names, missing, &why).into_iter();
-        let steps = steps.map(|it| it.with_files(files.to_vec()).answered(answers.clone()));
-        let needed = more(missing, "signature");
-        let summary = match files.first() {
-            Some(file) => format!("{file} needs {needed}. Copy it back here once it is signed."),
-            None => format!("The plan needs {needed}."),
-        };
-        (summary, steps.collect())
+        let next = steps.map(|it| it.answered(answers.clone())).collect();
+        let summary = format!("The plan needs {}.", more(missing, "signature"));
+        self.reporter.hand_over(("sign-plan", summary), next, Exit::Ok).await
     }
 
     /// Returns whether the caller goes on with `plan` once it is applied.
@@ -358,41 +279,14 @@ impl Guide<'_> {
         }
     }
 
-    /// Reports who needs the plan next, which this turn may have signed. Only the planner waits.
-    async fn pass_on(&mut self, plan: &IncarnationPlan, has_signed: bool) -> Result<Turn, Failure> {
-        let (missing, waits) = (plan.missing_signatures() as usize, self.reporter.waits());
-        let (heading, next) = if missing > 0 {
-            let (summary, steps) = self.ask_to_sign(plan, &[Exchange::PLAN]);
-            (("sign-plan", summary), steps)
-        } else {
-            let log = (plan.charter().coordinators() > 1).then_some(plan.report().source.as_str());
-            let apply = self.on_survivors(&self.reporter.resumes("applies the plan"));
-            let mut steps =
-                vec![apply.with_files([Exchange::PLAN].into_iter().chain(log)).optional(waits)];
-            if !waits || !self.opens(plan) {
-                let why = self.reporter.resumes("verifies the recovered log and goes on");
-                steps
-                    .push(self.by_planner(plan, &why).with_files([Exchange::PLAN]).optional(waits));
-            }
-            let mut summary = format!("{} is signed.", Exchange::PLAN);
-            if !has_signed && !self.reporter.has_reported() {
-                summary +=
-                    " If it is left from an earlier recovery, move it away and run this again.";
-            }
-            (("apply", summary), steps)
-        };
-        if self.opens(plan) {
-            return self.reporter.hand_over(heading, next, Exit::Ok).await;
-        }
-        self.reporter.end(heading, next, Exit::Ok)
-    }
-
     /// Returns the signed plan in `mailboxes` whose charter is in force.
     async fn posted_in_force(
         &self,
-        mailboxes: Option<&Mailboxes>,
+        mailboxes: &Mailboxes,
     ) -> Result<Option<IncarnationPlan>, Failure> {
-        let Some(mailboxes) = mailboxes.filter(|_| !self.args.new_plan) else { return Ok(None) };
+        if self.args.new_plan {
+            return Ok(None);
+        }
         let mut plans = remote::plans(mailboxes).await?;
         plans.retain(|plan| plan.missing_signatures() == 0);
         if plans.is_empty() {
@@ -435,7 +329,6 @@ impl Guide<'_> {
     pub(super) async fn submit_posted(&mut self, plan: &IncarnationPlan) -> Result<Turn, Failure> {
         let mut is_due = self.is_unopened(plan).await? && !self.is_replaced(plan).await?;
         let (is_new, waits) = (!self.memory.survivors.is_empty(), self.reporter.waits());
-        self.memory.growth.follows_author = is_new && !self.opens(plan);
         if is_due && !self.opens(plan) && waits && self.is_settling() {
             return self.reporter.pause().await;
         }
@@ -465,43 +358,6 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
-    /// Verifies the recovered log and opens the plan's proposals, if a plan here is in force.
-    async fn submit_plan(&mut self, files: Exchange) -> Result<Turn, Failure> {
-        let charter = if files.plan.is_some() { Some(self.session.charter().await?) } else { None };
-        let Some(plan) = files.plan.as_ref().filter(|it| Some(it.charter()) == charter.as_ref())
-        else {
-            let pair = files.plan.as_ref().zip(charter.as_ref());
-            if pair.is_some_and(|(plan, charter)| is_overtaken(plan, charter)) {
-                files.retire(here())?;
-            }
-            self.memory.has_quorum = true;
-            return Ok(Turn::Again);
-        };
-        let is_unopened = self.is_unopened(plan).await?;
-        let instead =
-            format!("To propose a new declaration instead, move {} away.", Exchange::PLAN);
-        if is_unopened && !self.opens(plan) {
-            let summary = format!("The coordinators are recovered. {instead}");
-            let next =
-                self.by_planner(plan, &self.reporter.resumes("opens the signed declaration"));
-            let next = next.with_files([Exchange::PLAN]).optional(self.reporter.waits());
-            return self.reporter.end(("applied", summary), vec![next], Exit::Ok);
-        }
-        if is_unopened && plan.missing_signatures() > 0 {
-            let summary = format!(
-                "The coordinators are recovered, but this copy of the plan lacks a signature. {instead}"
-            );
-            let next = self.by_caller(&self.reporter.resumes("opens the signed declaration"));
-            let next = next.with_files([Exchange::PLAN]).optional(self.reporter.waits());
-            return self.reporter.hand_over(("applied", summary), vec![next], Exit::Ok).await;
-        }
-        Box::pin(self.open_plan(plan, is_unopened)).await?;
-        files.retire(here())?;
-        (self.memory.has_quorum, self.memory.settling) = (true, None);
-        self.reporter.restart();
-        Ok(Turn::Again)
-    }
-
     /// Verifies the recovered log, and submits the plan's proposals if the caller is their author.
     async fn open_plan(
         &mut self,
@@ -520,8 +376,7 @@ impl Guide<'_> {
         let submitted = recovery_plan::submit(plan, self.session, limit, self.console);
         let opened = Box::pin(submitted).await.map_err(|mut failure| {
             if failure.reason == LocalReason::RecoveryRefused.word() {
-                let instead = self.without_plan();
-                failure.message += &format!(". To propose a new declaration instead, {instead}");
+                failure.message += ". To propose a new declaration instead, add --new-plan";
             }
             failure
         })?;

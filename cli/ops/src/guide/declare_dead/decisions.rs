@@ -16,8 +16,7 @@ use quorate_proto::planner::{
 
 use super::attested::Attested;
 use super::reporter::{Turn, more};
-use super::survivor::START_THEM;
-use super::{Guide, Outlook, names};
+use super::{Guide, Outlook, START_THEM, names};
 use crate::advice::read;
 use crate::clock::now_ms;
 use crate::failure::exit::Exit;

@@ -10,35 +10,29 @@ use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
-use quorate_attest::signed::{Signatures, Signed};
-use quorate_platform::file::{self, Replace};
+use quorate_attest::signed::Signed;
 use quorate_proto::client::Endpoint;
 use quorate_proto::names::last;
 use quorate_proto::planner::{Agenda, Operation};
 
 use super::attested::Attested;
 use super::decisions::one_vote;
-use super::new_host::{grant_file, request_file};
 use super::reporter::Turn;
-use super::settings::SETTINGS;
-use super::{Guide, Outlook, here, names, unsigned};
-use crate::declare_dead::{Quorum, changes_only_hosts};
+use super::{Guide, Outlook, names, unsigned};
+use crate::declare_dead::Quorum;
+use crate::failure::Failure;
 use crate::failure::exit::Exit;
-use crate::failure::{Failure, chain};
-use crate::files::{self, AGENT_CONFIG};
+use crate::files::AGENT_CONFIG;
 use crate::guide::confirm::{Confirm, Danger, Question, unconfirmed};
 use crate::guide::console::Aside;
 use crate::guide::intent::Intent;
 use crate::guide::propose::proposer;
-use crate::guide::report::{Next, Place, Placeholders};
+use crate::guide::report::{Next, Place};
 use crate::join::pinned::Pinned;
 use crate::join::{self, Draft, Grant, NamedHost, Query, Request, Standing};
 use crate::proposal::preflight::DryRun;
 use crate::proposal::{executors, open_draft};
 use crate::signing::Signer;
-
-/// The file in which an amendment collects its signatures.
-const AMENDMENT: &str = "join.charter";
 
 /// The options of `declare-dead` for joining without files, whose help describes them.
 #[derive(Debug)]
@@ -49,8 +43,6 @@ pub struct GrowthOptions {
     pub server_keys: Vec<Digest>,
     pub pin: Option<Digest>,
     pub no_install: bool,
-    /// Whether a script reads the reports. It may know only the steps with files.
-    pub is_scripted: bool,
 }
 
 /// The progress of one run in joining without files.
@@ -61,10 +53,6 @@ pub(super) struct Progress {
     /// That coordinator's id, with the digest of its TLS key.
     pub(super) server_key: Option<(u64, Digest)>,
     pub(super) has_posted: bool,
-    /// Whether another operator wrote the recovery plan, and gets the same steps for new hosts.
-    pub(super) follows_author: bool,
-    /// Whether the amendment comes through the mailbox.
-    pub(super) is_online: bool,
     /// Whether nothing is left to do for the hosts of `--approve` but their rejoins.
     pub(super) has_approved: bool,
     /// The texts that amendments may pin.
@@ -75,35 +63,6 @@ pub(super) struct Progress {
     skips_windows: bool,
     /// The confirmed charter, and the targets whose rejoins onto empty hosts that answer covers.
     covered: Option<(Charter, Vec<String>)>,
-}
-
-/// Returns the requests in the current directory for `members`, each with its member.
-fn requests<'m>(members: &[&'m String]) -> Result<Vec<(&'m str, Request)>, Failure> {
-    let mut found = Vec::new();
-    for member in members.iter().copied() {
-        let path = here().join(request_file(member));
-        if path.exists() {
-            found.push((member.as_str(), Request::read_file(&path)?));
-        }
-    }
-    Ok(found)
-}
-
-/// Returns the amendment of `old` in the current directory, which an operator must have signed.
-fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
-    let (path, again) = (here().join(AMENDMENT), "copy it again, or move it away");
-    let found = path.exists().then(|| files::read_amendment(&path)).transpose();
-    let found = found.map_err(|failure| failure.help(again))?;
-    let Some(signed) = found.filter(|it| it.statement.previous == Some(old.id())) else {
-        return Ok(None);
-    };
-    if let Err(why) =
-        signed.verify_strict(Signatures::Verify, |line| old.full_operator_of_line(line))
-    {
-        let message = format!("{AMENDMENT}: no operator has signed this text: {}", chain(&why));
-        return Err(Failure::unverified(message).help(again));
-    }
-    Ok(Some(signed))
 }
 
 /// Returns the names of the operators whose signatures `signed` carries.
@@ -123,15 +82,12 @@ impl Guide<'_> {
         let absent = Vec::from_iter(lost.iter().chain(&joined));
         // An amendment would end the open rejoins.
         if agenda.proposals.is_empty() && !absent.is_empty() {
-            if let Some(turn) = Box::pin(self.amend(charter, &absent)).await? {
-                return Ok(Some(turn));
-            }
             if let Some(turn) = Box::pin(self.approve_hosts(charter, &absent, agenda)).await? {
                 return Ok(Some(turn));
             }
             // The rejoins are proposed together, so that their veto windows overlap.
             if !joined.is_empty() {
-                return Box::pin(self.start_hosts(charter, &joined)).await.map(Some);
+                return Box::pin(self.start_hosts(&joined)).await.map(Some);
             }
         }
         // Such a rejoin begins at once, and would change what the next one's dry run has measured.
@@ -204,73 +160,6 @@ impl Guide<'_> {
         Ok((standing.charter == *old).then_some(standing))
     }
 
-    /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
-    async fn amend(&mut self, old: &Charter, absent: &[&String]) -> Result<Option<Turn>, Failure> {
-        let (mut requests, draft) = match (requests(absent), found_amendment(old)) {
-            (Ok(requests), Ok(draft)) => (requests, draft),
-            (Err(failure), _) | (_, Err(failure)) => {
-                return self.reporter.await_file(failure).await.map(Some);
-            }
-        };
-        requests.retain(|(_, request)| !request.is_listed_in(old));
-        if requests.is_empty() && draft.is_none() {
-            return Ok(None);
-        }
-        let Some(standing) = self.standing(old, absent).await? else {
-            return Ok(Some(Turn::Again));
-        };
-        requests.retain(|(member, request)| {
-            let counts = standing.can_replace(&self.cluster, member, request);
-            if !counts {
-                self.reporter.note(format!(
-                    "{} is left out: its keys have joined before, or it is not for a new host of \
-                     {}/{member} alone",
-                    request_file(member),
-                    self.cluster
-                ));
-            }
-            counts
-        });
-        let is_complete =
-            |it: &Signed<Charter>| requests.iter().all(|(_, one)| one.is_listed_in(&it.statement));
-        let mut signed = match draft.filter(is_complete) {
-            Some(draft) if changes_only_hosts(old, &draft.statement, &self.cluster, absent) => {
-                draft
-            }
-            Some(_) => {
-                let message = format!("{AMENDMENT} changes more than the dead members' hosts");
-                return Err(Failure::usage(message).help(format!(
-                    "move it away, or review and sign it with `quorate charter sign {AMENDMENT}`"
-                )));
-            }
-            None if requests.is_empty() => return Ok(None),
-            None => Box::pin(self.draft_amendment(&standing, &requests, absent)).await?,
-        };
-        Box::pin(self.fetch_settings(old)).await;
-        let has_signed = self.sign_amendment(&mut signed, old, &requests)?;
-        if join::check_successor(old, &signed).is_ok() {
-            if !has_signed {
-                self.confirm_amendment(&signed.statement, old, &requests)?;
-            }
-            // The file does not get the last signature, so only one run submits it.
-            self.commands.amend(old, &signed).await?;
-            self.reporter.restart();
-            return Ok(Some(Turn::Again));
-        }
-        if has_signed {
-            self.write_settings()?;
-            let path = here().join(AMENDMENT);
-            let written = file::replace(&path, &signed.to_bytes(), Replace::DURABLE);
-            written.map_err(|why| Failure::file(&path, why))?;
-        }
-        let next = self
-            .ask_for_signatures(&signed, old)
-            .into_iter()
-            .map(|it| it.with_files([AMENDMENT, SETTINGS]));
-        let summary = format!("{AMENDMENT} adds the new hosts, and needs another signature.");
-        self.reporter.hand_over(("sign-charter", summary), next.collect(), Exit::Ok).await.map(Some)
-    }
-
     /// Returns a step for each operator whose signature the amendment lacks.
     pub(super) fn ask_for_signatures(
         &mut self,
@@ -298,7 +187,7 @@ impl Guide<'_> {
         let mut removals = Vec::from_iter(removals);
         // After a recovery, each request replaces only an agent, and no silent host need be awaited.
         if removals.iter().any(|it| it.to_string().starts_with("coordinator/")) {
-            for running in Quorum::ask(self.session, false).await?.answers {
+            for running in Quorum::ask(self.session).await?.answers {
                 removals.retain(|it| {
                     it.to_string() != format!("coordinator/{}", running.coordinator_id)
                 });
@@ -336,11 +225,7 @@ impl Guide<'_> {
                 .explain(&format!("The new host of {member}: {roles}; fingerprint {fingerprint}"));
         }
         console.show(Aside::Amendment { old, new });
-        let check = if requests.is_empty() {
-            "with the first signer, who has the requests, that their fingerprints matched"
-        } else {
-            "that each new host has printed the fingerprint of its request, as shown above"
-        };
+        let check = "that each new host has printed the fingerprint of its request, as shown above";
         let act = format!("adding the new hosts in epoch {}", new.epoch);
         let impact = vec![
             "ends        all open proposals".to_owned(),
@@ -348,26 +233,21 @@ impl Guide<'_> {
             format!("check       {check}"),
         ];
         let mut question = Question::new(Danger::Irreversible, &self.cluster, act, impact);
-        let (mut confirm, is_online) =
-            (self.attest(&Attested::NONE)?, self.memory.growth.is_online);
-        if is_online {
-            question.impact.push(
-                "approves    the rejoin of each of these hosts that holds no data".to_owned(),
-            );
-            // Another operator can post any request, so a flag answers only for those that were named.
-            let are_named = requests.iter().all(|(_, request)| self.has_named(request));
-            confirm = self.args.confirm.clone().filter(|_| are_named);
-            if confirm.is_none() && !console.can_ask() {
-                let all =
-                    Vec::from_iter(requests.iter().map(|(_, it)| it.fingerprint().to_string()));
-                let flags = format!("--approve {} --confirm={}", all.join(","), self.cluster);
-                return Err(unconfirmed(format!("{}: check {check}", question.act), &flags));
-            }
+        question
+            .impact
+            .push("approves    the rejoin of each of these hosts that holds no data".to_owned());
+        // Another operator can post any request, so a flag answers only for those that were named.
+        let are_named = requests.iter().all(|(_, request)| self.has_named(request));
+        let confirm = self.args.confirm.clone().filter(|_| are_named);
+        if confirm.is_none() && !console.can_ask() {
+            let all = Vec::from_iter(requests.iter().map(|(_, it)| it.fingerprint().to_string()));
+            let flags = format!("--approve {} --confirm={}", all.join(","), self.cluster);
+            return Err(unconfirmed(format!("{}: check {check}", question.act), &flags));
         }
         let settled = question.settle(&confirm, None, console);
         settled.map_err(|failure| self.completed(failure, &Attested::NONE))?;
         let targets = requests.iter().map(|(member, _)| format!("member:{member}"));
-        self.memory.growth.covered = is_online.then(|| (new.clone(), targets.collect()));
+        self.memory.growth.covered = Some((new.clone(), targets.collect()));
         Ok(())
     }
 
@@ -419,85 +299,19 @@ impl Guide<'_> {
         Ok(issued.pop().map(|(grant, _)| grant))
     }
 
-    /// Writes the missing grants, and reports what the hosts of `joined` still have to do.
-    async fn start_hosts(&mut self, charter: &Charter, joined: &[String]) -> Result<Turn, Failure> {
+    /// Waits for the hosts of `joined`, which the charter lists.
+    async fn start_hosts(&mut self, joined: &[String]) -> Result<Turn, Failure> {
         self.memory.has_newcomers = true;
-        let waits = self.reporter.waits();
-        let found = requests(&Vec::from_iter(joined));
-        let mut requests = match found {
-            Ok(requests) => requests,
-            Err(failure) => return self.reporter.await_file(failure).await,
-        };
-        // The drafter's run is waiting to write the grants.
-        let is_second = waits && self.memory.drafter.is_some();
-        requests.retain(|(_, request)| request.is_listed_in(charter) && !is_second);
-        let granted = |(member, request): &(&str, Request)| {
-            let path = here().join(grant_file(member));
-            Grant::read(&path).ok().filter(|grant| grant.answers(request))
-        };
-        let missing = Vec::from_iter(requests.iter().filter(|it| granted(it).is_none()).cloned());
-        if !missing.is_empty() {
-            for (member, request) in &missing {
-                if let Some(mut grant) = Box::pin(self.issue(request, true)).await? {
-                    grant.sign(request, &Signer::open(&self.keys()?.swap_remove(0).0)?)?;
-                    grant.write(&here().join(grant_file(member)))?;
-                }
-            }
-        } else if !waits && self.memory.drafter.is_none() && self.is_settling() {
+        if !self.reporter.waits() && self.is_settling() {
             return self.reporter.pause().await;
         }
-        let mut next = Vec::new();
-        for (member, grant) in requests.iter().filter_map(|it| Some((it.0, granted(it)?))) {
-            let why = format!(
-                "The grant's fingerprint is {}.\n{}",
-                grant.fingerprint(),
-                self.reporter.resumes("accepts it, and prints how to start the daemons")
-            );
-            let line = self.reporter.line().option("--join", member);
-            let accept = Next::new(Place::NewHost, Some(member), &why, &line);
-            next.push(accept.with_files([grant_file(member)]).optional(waits));
-        }
-        if requests.is_empty() {
-            let why = format!(
-                "Keep any --deployment and --own-ca of the run that drafted {AMENDMENT}.\n{}",
-                self.reporter.resumes("writes the grants for the new hosts")
-            );
-            let by = self.memory.drafter.as_ref().map(|name| self.by_operator(name, &why));
-            let files = joined.iter().map(|member| request_file(member));
-            next.push(by.unwrap_or_else(|| self.by_caller(&why).with_files(files)).optional(waits));
-        } else if !waits {
-            next.push(self.by_caller("Once their daemons run, this proposes the rejoins:"));
-        }
         let summary = format!(
-            "The charter now lists the new hosts of {}. Each must accept its grant and start its \
-             daemons. If one is lost, replace its request here by a new one.",
+            "The charter now lists the new hosts of {}. Each must accept its grant and start its daemons.",
             joined.join(", ")
         );
+        let again = self.by_caller("Once their daemons run, this proposes the rejoins:");
+        let next = vec![again.optional(self.reporter.waits())];
         self.reporter.hand_over(("start-hosts", summary), next, Exit::Ok).await
-    }
-
-    /// Returns the caller's line that approves new hosts, its placeholders, and the words on the
-    /// directory that it needs.
-    fn approval(&self) -> (shell::Command, Placeholders, String) {
-        let record = format!("cluster-{}.toml", self.cluster);
-        let (mut line, mut files) = (self.reporter.line(), vec![record.as_str()]);
-        if self.args.own_ca {
-            line = line.flag("--own-ca");
-        } else {
-            files.push("ca.key");
-        }
-        let mut needs = format!(
-            "New hosts need the deployment's directory that `quorate init` wrote, with {}.",
-            files.join(" and ")
-        );
-        if let Some(given) = &self.args.deployment {
-            return (line.option("--deployment", given.display()), &[], needs);
-        }
-        if self.missing_materials().is_empty() {
-            return (line, &[], needs);
-        }
-        needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
-        (line.option("--deployment", "DIR"), &["DIR"], needs)
     }
 
     fn approval_by_lines(&self) -> Next {
@@ -527,7 +341,7 @@ impl Guide<'_> {
         budget: &str,
     ) -> Result<Turn, Failure> {
         let source = self.source(charter).await;
-        let (mut next, mut online) = (Vec::new(), Vec::new());
+        let mut next = Vec::new();
         for member in &agenda.lost {
             let agent = charter.agents(&self.cluster).find(|line| line.member == *member);
             let is_beside = agent.is_some_and(|line| charter.host_of(line.key.name()).is_some());
@@ -545,18 +359,13 @@ impl Guide<'_> {
                 Next::new(Place::NewHost, Some(member.as_str()), &format!("{why}\n{what}"), line)
                     .with_placeholders(&["HOST", "PORT"])
             };
-            next.push(step("This makes its keys and a request:", &line));
             if let Some(source) = &source {
                 let what = "As root, this prints a request, and installs and starts the host once that is approved:";
                 let line = source.iter().fold(line, |line, (flag, it)| line.option(flag, it));
-                online.push(step(what, &line));
+                next.push(step(what, &line));
             }
         }
-        let uses_files = online.is_empty() || self.args.growth.is_scripted;
-        online.extend((!online.is_empty()).then(|| self.approval_by_lines()));
-        if !uses_files {
-            next = std::mem::take(&mut online);
-        }
+        next.extend((!next.is_empty()).then(|| self.approval_by_lines()));
         // A host without a gate must not simply come back.
         let arming =
             agenda.other_steps().filter(|step| matches!(step.operation, Operation::Arm(_)));
@@ -572,22 +381,8 @@ impl Guide<'_> {
                 if agenda.returned.contains(member))
         });
         let mut why = Vec::from_iter(rejoins.map(|step| renderer.statement(step)));
-        let (line, placeholders) = if agenda.lost.is_empty() {
-            (self.reporter.line(), Placeholders::default())
-        } else {
-            let (line, placeholders, needs) = self.approval();
-            why.push(needs);
-            (line, placeholders)
-        };
         why.push("This brings the members back:".to_owned());
-        let files = agenda.lost.iter().map(|member| request_file(member.as_str()));
-        let approve = self.by_caller_as(line, &why.join("\n"));
-        next.extend(uses_files.then(|| approve.with_placeholders(placeholders).with_files(files)));
-        next.extend(online.into_iter().map(|step| step.optional(true)));
-        // A script that takes the steps of every report must take these only once.
-        if self.args.growth.is_scripted && self.memory.growth.follows_author {
-            next.clear();
-        }
+        next.extend(agenda.lost.is_empty().then(|| self.by_caller(&why.join("\n"))));
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,

@@ -1,7 +1,7 @@
 //! `quorate declare-dead`: leads from a lost quorum to a cluster of full size.
 //!
-//! Each turn derives the stage from the deployment, its mailboxes and the current directory, and
-//! does what this machine and these keys can do. A run can therefore be interrupted and repeated.
+//! Each turn derives the stage from the deployment and its mailboxes, and does what these keys can do.
+//! A run keeps nothing on its machine, so it can be interrupted, and repeated from any directory.
 
 mod approval;
 mod attested;
@@ -16,10 +16,9 @@ mod reporter;
 mod restore;
 mod screen;
 mod settings;
-mod survivor;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
@@ -29,7 +28,6 @@ use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
-use quorate_platform::identity::Role;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::last;
 use quorate_proto::planner::{Agenda, ClusterState, Renderer};
@@ -40,23 +38,24 @@ pub use self::growth::GrowthOptions;
 use self::reporter::{Reporter, Turn};
 use self::restore::Restore;
 pub use self::restore::{RestoreOptions, Source, restore};
-use self::survivor::Survivor;
 use crate::deployment::HostPort;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::failure::{Failure, LocalReason};
-use crate::files::{self, COORDINATOR_CONFIG};
+use crate::files;
 use crate::guide::confirm::Confirm;
 use crate::guide::console::{Console, Pending};
 use crate::guide::intent::typed_param;
 use crate::guide::limits::Limits;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
-use crate::incarnation::IncarnationPlan;
 use crate::join::{Cluster, Grant, MemberName, Query, Request, Standing};
 use crate::session::Session;
 
 /// The time for which a failure that usually passes, such as an election, is tried again.
 const RETRY_FOR: Duration = Duration::from_secs(30);
+/// The alternative to every step that gives the lost hosts up.
+const START_THEM: &str =
+    "If the lost hosts can come back soon, start them instead: nothing is lost then.";
 
 /// The options of `declare-dead`, whose help describes them.
 #[derive(Debug)]
@@ -71,7 +70,6 @@ pub struct Options {
     pub accept_loss: Option<AcceptedLoss>,
     pub params: Vec<Param>,
     pub own_ca: bool,
-    pub config: Option<PathBuf>,
     pub suspend: bool,
     pub new_plan: bool,
     pub details: bool,
@@ -102,19 +100,6 @@ impl Options {
 
 /// The parts of other commands that `declare-dead` runs as its steps.
 pub trait Commands {
-    /// Builds an unsigned plan for the file `out`, as `recover plan` does.
-    fn draft_plan(
-        &self,
-        collections: &[PathBuf],
-        out: &Path,
-        key: &Path,
-    ) -> Result<IncarnationPlan, Failure>;
-    /// Makes the declarations of a plan that was just drafted again, with hosts that stay off.
-    fn declare_staying_off(&self, plan: &mut IncarnationPlan, key: &Path) -> Result<(), Failure>;
-    /// Returns what a signature on `plan` attests, as `recover sign` shows it.
-    fn attestation(&self, plan: &IncarnationPlan) -> Vec<String>;
-    /// Returns what its signer gives up besides its declarations and the hosts that are off.
-    fn concessions(&self, plan: &IncarnationPlan) -> Vec<String>;
     /// Describes a cluster from the record that `init` wrote.
     fn describe(&self, query: &Query) -> Result<Cluster, Failure>;
     /// Returns the unsigned grant of each request, with its warnings.
@@ -129,11 +114,6 @@ pub trait Commands {
     fn amend<'a>(&'a self, old: &'a Charter, signed: &'a Signed<Charter>) -> Pending<'a, ()>;
 }
 
-/// Returns the directory of the files that the machines exchange.
-fn here() -> &'static Path {
-    Path::new("")
-}
-
 /// Does what is due on this machine. The reports go to `reports`, and all else to `console`.
 pub async fn run(
     args: &Options,
@@ -145,20 +125,7 @@ pub async fn run(
     if let Some(member) = &args.join {
         return new_host::run(member, args, &mut reporter, console).await;
     }
-    let session = console.session();
-    let identity = session.as_ref().ok().and_then(|session| session.identity.as_ref());
-    let is_operator = identity.is_some_and(|it| it.role() == Role::Operator);
-    let installed = Path::new(COORDINATOR_CONFIG);
-    let is_host = (args.suspend && !is_operator)
-        || ((args.suspend || session.is_err()) && installed.exists());
-    let config = args.config.as_deref().or(is_host.then_some(installed));
-    let host = config.map(|config| Survivor::open(config, args)).transpose()?;
-    let may_sign = is_operator && (console.can_ask() || args.confirm.is_some());
-    let host = match host {
-        Some(host) if !may_sign => return Box::pin(host.run(&mut reporter, console)).await,
-        host => host,
-    };
-    let session = session?;
+    let session = console.session()?;
     let cluster = cluster(args, &session, console).await?;
     reporter.cluster = Some(cluster.clone());
     let memory = RunMemory::default();
@@ -168,7 +135,6 @@ pub async fn run(
         commands,
         session: &session,
         cluster,
-        host,
         restore: None,
         reporter,
         memory,
@@ -279,8 +245,6 @@ struct Guide<'a> {
     commands: &'a dyn Commands,
     session: &'a Session,
     cluster: ClusterId,
-    /// This machine, if it is a surviving coordinator's host too.
-    host: Option<Survivor<'a>>,
     /// The restore that this run leads, instead of a recovery.
     restore: Option<&'a Restore>,
     reporter: Reporter<'a>,

@@ -7,28 +7,19 @@ use quorate_attest::shell;
 use quorate_platform::file;
 use quorate_platform::identity::Role;
 
-use super::attested::Attested;
+use super::Options;
 use super::online_host::NewHost;
-use super::reporter::{Reporter, Turn};
-use super::{Options, here};
+use super::reporter::Reporter;
 use crate::deployment::HostPort;
-use crate::failure::exit::{CommandResult, Exit};
+use crate::failure::exit::CommandResult;
 use crate::failure::{Failure, LocalReason};
 use crate::guide::console::Console;
 use crate::guide::newcomer;
 use crate::guide::report::{Next, Place};
-use crate::join::{self, Accepted, Grant, MemberName, Request};
+use crate::join::{self, Accepted, MemberName, Request};
 
 /// The file that completes a new host's directory.
 const AGENT_FILE: &str = "agent/agent.toml";
-
-pub(super) fn request_file(member: &str) -> String {
-    format!("{member}.request")
-}
-
-pub(super) fn grant_file(member: &str) -> String {
-    format!("{member}.grant")
-}
 
 /// Makes the request unless it exists, and accepts its grant once that is here.
 pub(super) async fn run(
@@ -39,65 +30,9 @@ pub(super) async fn run(
 ) -> CommandResult {
     let member = agent.0.member.as_str();
     let directory = args.into.clone().unwrap_or_else(|| PathBuf::from(format!("quorate-{member}")));
-    if let Some(pin) = args.growth.pin {
-        let host = NewHost { agent, args, directory: &directory, pin, console };
-        return Box::pin(host.run(reporter)).await;
-    }
-    let request = request(agent, args, &directory, &here().join(request_file(member)))?;
-    let path = here().join(grant_file(member));
-    let grant = loop {
-        match path.exists().then(|| Grant::read(&path)) {
-            Some(Ok(grant)) if grant.answers(&request) => break grant,
-            Some(Ok(_)) => reporter.note(format!("{} answers another request", path.display())),
-            Some(Err(failure)) if reporter.waits() => reporter.note_damage(&failure),
-            Some(Err(failure)) => return Err(failure),
-            None => {}
-        }
-        let summary = format!(
-            "{} asks for: {}. Its fingerprint is {}.\nThis host then needs {} from the operator.",
-            request_file(member),
-            request.roles().join(", "),
-            request.fingerprint(),
-            path.display()
-        );
-        let why = "Once the requests of all new hosts are there, this approves them. Add \
-                   `--deployment DIR` if the directory from `quorate init`, with ca.key, is elsewhere:";
-        let next = Next::new(Place::Operator, None, why, &reporter.line());
-        // The report that led here has named that step already.
-        let next =
-            next.with_files([request_file(member)]).answered(reporter.answers(&Attested::NONE));
-        let handed =
-            reporter.hand_over(("requested", summary), vec![next.optional(true)], Exit::Ok);
-        if let Turn::End(exit) = handed.await? {
-            return Ok(exit);
-        }
-    };
-    let had_joined = directory.join(AGENT_FILE).exists();
-    if !had_joined && !grant.is_pinned() {
-        let accept = shell::quorate("join accept").argument(directory.display());
-        let accept = accept.argument(path.display());
-        let message = "the operators have not signed this grant's commands in the charter";
-        return Err(Failure::local(LocalReason::NotConfirmed, message).help(format!(
-            "read them with `{accept} --dry-run`, accept them without that flag, and repeat this command"
-        )));
-    }
-    let accepted = join::accept(&directory, &grant)?;
-    let mut summary = vec![format!(
-        "This host has joined by the grant {}.\nA grant holds the commands that the daemons run, so \
-         start them only if the operator's run has printed the same fingerprint.",
-        grant.fingerprint()
-    )];
-    if had_joined {
-        summary.push(format!(
-            "{} was complete before this run. If {member} has lost its host since, add --into NEW_DIR.",
-            directory.display()
-        ));
-    }
-    summary.extend(accepted.warnings.iter().map(|warning| format!("warning: {warning}")));
-    summary.extend(newcomer::carry_over(&accepted.roles));
-    let next = daemons(&accepted, member, &directory);
-    reporter.end(("accepted", summary.join("\n")), next, Exit::Ok)?;
-    Ok(Exit::Ok)
+    let pin = args.growth.pin.ok_or_else(|| Failure::usage("--join needs --pin"))?;
+    let host = NewHost { agent, args, directory: &directory, pin, console };
+    Box::pin(host.run(reporter)).await
 }
 
 /// Returns this host's request, which is made unless `directory` has its keys.

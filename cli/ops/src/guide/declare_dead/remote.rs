@@ -1,4 +1,4 @@
-//! The operators' steps through the survivors' mailboxes, which replace the files and the login there.
+//! The operators' steps through the survivors' mailboxes.
 //!
 //! Each operator posts the plan as they have signed it. Nothing is kept on the operator's machine.
 
@@ -12,17 +12,17 @@ use quorate_attest::signed::Signed;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::RecoveryStage::{self, Alone, Collected, Collecting, InQuorum};
 
-use super::Guide;
 use super::attested::Attested;
+use super::coordinators::collect;
 use super::reporter::Turn;
-use super::survivor::START_THEM;
+use super::{Guide, START_THEM};
 use crate::clock::now_ms;
 use crate::failure::exit::Exit;
 use crate::failure::{Failure, LocalReason};
 use crate::guide::console::Aside;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
-use crate::incarnation::{Exchange, Fetched, IncarnationPlan, Log, collection_name, remote};
+use crate::incarnation::{Fetched, IncarnationPlan, Log, collection_name, remote};
 use crate::mailbox::Mailboxes;
 use crate::session::Session;
 use crate::signing::Signer;
@@ -171,8 +171,7 @@ impl Guide<'_> {
             return self.reporter.pause().await;
         }
         let summary = format!("The recovery waits: {cause}.");
-        let next = self.on_survivors("If that cannot be cured, this goes on with files:");
-        let next = next.answered(vec!["--suspend".to_owned()]).optional(self.reporter.waits());
+        let next = collect("If that cannot be cured, ").optional(self.reporter.waits());
         self.reporter.hand_over(("no-quorum", summary), vec![next], Exit::NoQuorum).await
     }
 
@@ -255,15 +254,7 @@ impl Guide<'_> {
         let why = "This suspends Quorate on the surviving hosts, shows the cost, and signs:";
         let here = self.by_caller_as(self.reporter.line().flag("--suspend"), why);
         let here = here.answered(self.reporter.answers(&Attested::powered_off(lost)));
-        let there = self.on_survivors("This begins a recovery by files, which you then copy:");
-        let there = there.answered(vec!["--suspend".to_owned()]);
-        // Released scripts take the required steps of a report, and know only the files.
-        let next = if self.reporter.waits() && !self.args.growth.is_scripted {
-            vec![here, there.optional(true)]
-        } else {
-            vec![there, here.optional(true)]
-        };
-        self.reporter.end(("no-quorum", summary), next, Exit::NoQuorum)
+        self.reporter.end(("no-quorum", summary), vec![here], Exit::NoQuorum)
     }
 
     /// Signs and posts the `posted` plan or a new one, or else waits for the other signatures.
@@ -277,8 +268,7 @@ impl Guide<'_> {
         let is_signed =
             |plan: &&IncarnationPlan| keys.iter().all(|(_, name)| plan.signers().contains(name));
         if let Some(plan) = posted.as_ref().filter(is_signed) {
-            let (summary, next) = self.ask_to_sign(plan, &[]);
-            return self.reporter.hand_over(("sign-plan", summary), next, Exit::Ok).await;
+            return self.ask_to_sign(plan).await;
         }
         let fetched = Fetched::from(&self.session.client, &suspended(mailboxes)).await?;
         let mut plan = match posted {
@@ -288,10 +278,10 @@ impl Guide<'_> {
                     .map_err(|failure| failure.help("add --new-plan to make a plan of your own"))?;
                 plan
             }
-            None => self.draft(&fetched.collections, &fetched.directory.join(Exchange::PLAN))?,
+            None => self.draft(&fetched.collections)?,
         };
         drop(fetched);
-        let has_signed = self.sign(&mut plan, Some(mailboxes)).await?;
+        let has_signed = self.sign(&mut plan, mailboxes).await?;
         self.reporter.restart();
         // The survivor may have rebooted during the prompt.
         while has_signed && let Err(failure) = mailboxes.post(TOPIC, &plan.to_bytes()?).await {

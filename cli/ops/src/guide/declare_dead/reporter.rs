@@ -13,10 +13,8 @@ use crate::failure::{Failure, LocalReason};
 use crate::guide::console::{Console, Output, command_with};
 use crate::guide::report::{Next, Report};
 
-/// The pause between two looks at the deployment or the directory.
+/// The pause between two looks at the deployment.
 pub(super) const POLL: Duration = Duration::from_millis(250);
-/// The time for which a damaged file that no report has asked for may be a copy in progress.
-const COPIED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Words a missing number of `noun`, such as `2 more votes`.
 pub(super) fn more(count: usize, noun: &str) -> String {
@@ -70,7 +68,7 @@ impl<'a> Reporter<'a> {
         hosts.answers(self.cluster.as_ref().map(|name| name.as_str()))
     }
 
-    /// Introduces the line of a run that may still be waiting for its files.
+    /// Introduces the line of a run that may still be waiting.
     pub(super) fn resumes(&self, what: &str) -> String {
         if self.waits() {
             format!("The command that waits there then {what}. Only if it has stopped, run:")
@@ -130,22 +128,6 @@ impl<'a> Reporter<'a> {
             self.restart();
         }
         self.pause().await
-    }
-
-    /// Pauses for a file that may be half copied, or gives up with `failure`, its refusal.
-    pub(super) async fn await_file(&mut self, failure: Failure) -> Result<Turn, Failure> {
-        let limit = self.args.limit;
-        let limit = if self.has_reported() { limit } else { limit.min(COPIED_WITHIN) };
-        if !self.waits() || self.since.elapsed() >= limit {
-            return Err(failure);
-        }
-        self.note_damage(&failure);
-        tokio::time::sleep(POLL).await;
-        Ok(Turn::Again)
-    }
-
-    pub(super) fn note_damage(&mut self, failure: &Failure) {
-        self.note(format!("waiting for a complete copy: {}", failure.message));
     }
 
     /// Gives a timeout its next step: the typed command, which goes on from there.

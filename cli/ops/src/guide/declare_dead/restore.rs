@@ -103,7 +103,6 @@ pub async fn restore(
         commands,
         session: &session,
         cluster,
-        host: None,
         restore: Some(&restore),
         reporter,
         memory: RunMemory { has_quorum: true, ..RunMemory::default() },

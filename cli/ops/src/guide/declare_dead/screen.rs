@@ -204,7 +204,7 @@ impl Guide<'_> {
             let heading = "Quorate goes on without its lost coordinators. This cannot be undone.";
             self.console.show(Aside::Screen { heading, facts: &facts });
         }
-        self.commands.concessions(plan).iter().for_each(|line| self.console.explain(line));
+        plan.concessions().iter().for_each(|line| self.console.explain(line));
         Ok(())
     }
 }

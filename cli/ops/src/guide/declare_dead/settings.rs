@@ -2,16 +2,11 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::key::VerifierKey;
-use quorate_platform::file::{self, Replace};
 
-use super::{Guide, here};
+use super::Guide;
 use crate::failure::Failure;
-use crate::files;
 use crate::guide::console::Console;
 use crate::join::{Grant, pinned, sinks};
-
-/// The file that carries the pinned texts beside the amendment.
-pub(super) const SETTINGS: &str = "join.settings";
 
 impl Guide<'_> {
     fn settings_topic(&self) -> String {
@@ -42,9 +37,9 @@ impl Guide<'_> {
         Ok(charter)
     }
 
-    /// Collects the texts that a draft's author has left in a file or in the mailbox.
+    /// Collects the texts that a draft's author has left in the mailbox.
     pub(super) async fn fetch_settings(&mut self, old: &Charter) {
-        let mut sources = Vec::from_iter(files::read_at_most(&here().join(SETTINGS), 8 << 20));
+        let mut sources = Vec::new();
         if let Some(id) = self.find_mailbox(old).await {
             let letters = self.session.client.read_letters(id, &self.settings_topic()).await;
             sources.extend(letters.into_iter().flatten().map(|letter| letter.body));
@@ -55,11 +50,6 @@ impl Guide<'_> {
                 known.push(text);
             }
         }
-    }
-
-    pub(super) fn write_settings(&self) -> Result<(), Failure> {
-        let (path, bytes) = (here().join(SETTINGS), pinned::encode(&self.memory.growth.settings)?);
-        file::replace(&path, &bytes, Replace::PRIVATE).map_err(|why| Failure::file(&path, why))
     }
 
     /// Shows all that `new` pins beyond `old`. A digest without its text is refused, because its signer
@@ -74,7 +64,7 @@ impl Guide<'_> {
                 Failure::unverified(format!(
                     "the amendment pins commands for {name} that are not here"
                 ))
-                .help(format!("copy {SETTINGS} from the first signer, and repeat this command"))
+                .help("have the first signer repeat this command")
             })?;
             for file in texts.displayed(new) {
                 if shown.contains(&file) {
