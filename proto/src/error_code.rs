@@ -142,7 +142,7 @@ error_codes! {
         "Correct the field.";
     NoClientCertificate = "NO_CLIENT_CERTIFICATE", Unauthenticated, NotAuthorised, Never, [],
         "The method needs a TLS client certificate and none was presented.",
-        "Connect with a certificate from `quorate init`, `join accept` or `tls issue`.";
+        "Connect with a certificate from `quorate apply`, `init` or `tls issue`.";
     NoExecutor = "NO_EXECUTOR", FailedPrecondition, Precondition, Never, ["kind", "hosts"],
         "Every executor of the proposal has reported that it has no adapter for this kind, so the proposal was not opened.",
         "Configure an adapter for the kind in `agent.toml` on those hosts, and restart their agents. `[adapter.exec]` runs a program of your own.";

@@ -1,7 +1,6 @@
 //! Connections to the coordinators. The caller's options take precedence over the client's
 //! configuration file.
 
-use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -79,8 +78,6 @@ pub struct Context {
     pub cluster: Option<ClusterId>,
     /// The names of all contexts in the file, for suggested commands.
     pub contexts: Vec<String>,
-    /// The path of each context's signing key, which need not exist.
-    pub(crate) keys: BTreeMap<String, PathBuf>,
     /// The folder of the client's configuration file, if a context of it is used.
     pub folder: Option<PathBuf>,
     /// Whether the file was found in the working directory, and not chosen by the user.
@@ -199,13 +196,6 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
         charter: entry.charter.as_ref().map(beside),
         cluster: entry.cluster.clone().map(|cluster| cluster.0),
         contexts: file.context.keys().cloned().collect(),
-        keys: file
-            .context
-            .iter()
-            .filter_map(|(name, it)| {
-                Some((name.clone(), beside(it.identity.as_ref()?).join("key.pem")))
-            })
-            .collect(),
         folder: Some(folder.to_owned()),
         is_found_here: false,
         learned: None,

@@ -118,7 +118,6 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Executors/RunPreflight", Admits::Roles(OPERATORS), Lane::Questions),
     ("/quorate.v1.Executors/SubmitInspection", Admits::Roles(AGENTS), Lane::Agents),
     ("/quorate.v1.Executors/SubmitPreflight", Admits::Roles(AGENTS), Lane::Agents),
-    ("/quorate.v1.Grants/CopySinks", Admits::Roles(&[Coordinator, Operator]), Lane::Questions),
     // It reads only memory. A caller without a certificate must not take the operators' permits.
     ("/quorate.v1.Grants/FetchGrant", Admits::Anyone, Lane::Free),
     ("/quorate.v1.Hosts/ExchangeConfirmations", Admits::Roles(&[Coordinator, Agent]), Lane::Free),

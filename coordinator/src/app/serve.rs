@@ -211,7 +211,6 @@ impl ListenerPlan<'_> {
             self.config,
             self.environment.clock.clone(),
             self.context.signer.hosts().clone(),
-            Arc::clone(&self.context.notifier.settings),
             Mode::Running { handle: self.context.handle.clone(), since: Instant::now() },
         );
         grpc::routes(mailbox.add_to(Routes::from(router)), &self.context, self.config.reflection)

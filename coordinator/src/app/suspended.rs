@@ -69,11 +69,11 @@ pub fn run(
         let (turn, progress) = (Arc::default(), watch::Sender::new(Progress::default()));
         let work = Arc::new(Suspension { order, charter, data_dir, client, steps, turn, progress });
 
-        let (clock, notify) = (environment.clock.clone(), Arc::new(notify));
+        let clock = environment.clock.clone();
         let hosts = HostsServer::new(SuspendedHost { id: config.id, wait: wait.clone() });
         let routes = Routes::new(hosts.max_decoding_message_size(SMALL_BYTES_MAX));
         let mode = Mode::Suspended(Arc::clone(&work));
-        let mailbox = MailboxService::new(&config, clock.clone(), wait, Arc::clone(&notify), mode);
+        let mailbox = MailboxService::new(&config, clock.clone(), wait, mode);
         let clients = listen(&config, &environment, &tls, mailbox.add_to(routes)).await?;
 
         let ended = async {

@@ -50,8 +50,8 @@ pub(super) const OUTAGE: &str = "outage";
 
 /// The detail that says where to run the command.
 pub(super) const RUN_ON: &str = "run-on";
-/// The place for every event's command. `declare-dead` keeps its files in the current directory.
-pub(super) const OPERATOR_MACHINE: &str = "an operator's machine, in any writable directory, with \
+/// The place for every event's command.
+pub(super) const OPERATOR_MACHINE: &str = "an operator's machine, with \
                                            QUORATE_CONFIG set to that operator's config.toml";
 
 /// The first words of topics.

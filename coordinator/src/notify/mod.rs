@@ -11,7 +11,6 @@ mod direct;
 pub(crate) mod drafts;
 mod enqueue;
 mod event;
-mod export;
 mod host_wait;
 pub(crate) mod old_quorum;
 mod outbox;
@@ -36,7 +35,6 @@ use quorate_proto::{boot_wait::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-pub use self::export::SinksCopy;
 pub(crate) use self::service::is_up;
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};
 #[cfg(test)]

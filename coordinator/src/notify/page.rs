@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(
             page.summary,
             "kv is not serving: n2 and n3 are lost. It began at 2026-01-01T00:00:00Z. \
-             Run `quorate declare-dead kv` on an operator's machine, in any writable directory, \
+             Run `quorate declare-dead kv` on an operator's machine, \
              with QUORATE_CONFIG set to that operator's config.toml."
         );
         assert_eq!(page.command, "quorate declare-dead kv");

@@ -98,14 +98,12 @@ pub struct Settings {
     /// The digest of Alertmanager's bearer token.
     pub(crate) token: Option<Digest>,
     pub(super) recovery_time: Span,
-    /// The file that they were read from.
-    pub(super) path: Option<PathBuf>,
 }
 
 impl Default for Settings {
     fn default() -> Self {
         let (sinks, public_keys) = Default::default();
-        Self { sinks, public_keys, token: None, recovery_time: RECOVERY_TIME_DEFAULT, path: None }
+        Self { sinks, public_keys, token: None, recovery_time: RECOVERY_TIME_DEFAULT }
     }
 }
 
@@ -158,7 +156,6 @@ impl Settings {
             public_keys: keys.iter().map(WebhookKey::public).collect(),
             token: token.map_err(at("alertmanager.token_file"))?,
             recovery_time,
-            path: Some(path.to_owned()),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! A client for programs that make or vote on Quorate's proposals, or rely on its decisions.
 //!
-//! A [`Client`] opens the folder that `quorate join accept` writes. It finds the leading
+//! A [`Client`] opens the folder that `quorate apply` writes. It finds the leading
 //! coordinator, retries its calls, and resumes its watches at another coordinator after a failure.
 //! It needs a Tokio runtime with timers and I/O.
 //!

@@ -93,7 +93,7 @@ impl WaitStatus {
             ),
             Self::Retired { .. } => Some(
                 "let the agent reach the new coordinators; replace a retired coordinator with \
-                 `quorate join request`",
+                 `quorate up --replace`",
             ),
             Self::Unreadable { .. } => Some(
                 "make the file readable; remove a damaged host.state only if no recovery was signed",

@@ -66,12 +66,6 @@ impl Client {
         Ok(Some(answer.body).filter(|body| !body.is_empty()))
     }
 
-    /// Returns the notification settings, for the new coordinator that holds `ticket`.
-    pub async fn copy_sinks(&self, id: u64, ticket: Vec<u8>) -> Result<Vec<u8>, CallError> {
-        let send = sender!(GrantsClient.copy_sinks(CopySinksRequest) -> CopySinksResponse);
-        Ok(self.call(Route::Only(id), "", pb::CopySinksRequest { ticket }, send).await?.sinks)
-    }
-
     /// Returns the host's part in a recovery.
     pub async fn inspect_recovery(
         &self,

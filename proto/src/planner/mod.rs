@@ -34,7 +34,7 @@ pub use self::member::{Member, is_idle};
 pub use self::plan::{Candidate, RecoveryPlan, plan};
 pub use self::proposals::{BACKUP, backup_of, takes_precedence};
 pub use self::reason::{Caution, Reason, Situation};
-pub use self::render::{AGENT_CONFIG, Renderer, SETTLE, SETUP_FILE, START_AGENT, in_context};
+pub use self::render::{AGENT_CONFIG, Renderer, SETTLE, SETUP_FILE, START_AGENT, UP, in_context};
 pub use self::service::Service;
 pub use self::start::{
     Exclusion, Pending, StartEvidence, StartNeed, StartPart, StartPlan, StartRefusal,

@@ -38,8 +38,8 @@ pub enum Operation {
     Cure { member: MemberId, cause: Word },
     /// Apply a cure that has no command, and plan again.
     Repair(MemberId),
-    /// Take a member out of the charter, with the keys of enough of the `operators`.
-    Remove { member: MemberId, operators: Vec<String> },
+    /// Take a member out of the charter.
+    Remove { member: MemberId },
     /// Withdraw the proposal with this id, as its proposer `operator`.
     Withdraw { proposal: String, operator: String },
     /// Give a watched member's host its gate, and its agent the right to act.
@@ -58,13 +58,8 @@ pub enum Operation {
     RunAgent(Option<MemberId>),
     /// Register a new journal for the key `agent`, on a replacement host.
     Enrol { member: MemberId, agent: String },
-    /// Request keys for a new host, whose member may have a known `address`, and for a coordinator on it.
-    Join {
-        member: MemberId,
-        network: Option<String>,
-        address: Option<String>,
-        has_coordinator: bool,
-    },
+    /// Set up a new host with its own keys. Its member may have a known `address`.
+    Join { member: MemberId, address: Option<String> },
     /// Propose a declaration.
     Declare(Declare),
     /// Start the cluster, attesting that the hosts of the `absent` members are off.

@@ -16,12 +16,15 @@ use prost_types::{
 use quorate_proto::pb::FILE_DESCRIPTOR_SET;
 
 /// Deleted methods and messages. Protobuf cannot reserve their names, so this list does.
-const RESERVED: [&str; 7] = [
+const RESERVED: [&str; 10] = [
     "quorate.v1.Executors/CheckIn",
     "quorate.v1.Executors/ListPositions",
+    "quorate.v1.Grants/CopySinks",
     "quorate.v1.Readings/CheckInWithReading",
     "quorate.v1.CheckInWithReadingRequest",
     "quorate.v1.CheckInWithReadingResponse",
+    "quorate.v1.CopySinksRequest",
+    "quorate.v1.CopySinksResponse",
     "quorate.v1.ListPositionsRequest",
     "quorate.v1.ListPositionsResponse",
 ];

@@ -90,8 +90,6 @@ pub(crate) fn renderer(session: &Session, state: &ClusterState, context: Option<
     let mut renderer = Renderer::new(state);
     renderer.context = context.map(str::to_owned);
     renderer.contexts.clone_from(&session.context.contexts);
-    let keys = session.context.keys.iter().filter(|(_, path)| path.exists());
-    renderer.keys = keys.map(|(name, path)| (name.clone(), path.display().to_string())).collect();
     renderer
 }
 

@@ -104,10 +104,8 @@ fn coordinator(survey: &CoordinatorSurvey, id: u64, findings: &mut Findings) {
         Some(Ok(answers)) => reached(survey, &subject, answers, findings),
         Some(Err(why)) => {
             let message = format!("it does not answer, so it has not reported on its host: {why}");
-            let fix = format!(
-                "start it, or run `quorate doctor` on its host; replace a lost one with `quorate \
-                 join request` and `quorate join approve FILE --replace coordinator/{id}`"
-            );
+            let fix = "start it, or run `quorate doctor` on its host; replace a lost one with `sudo \
+                       quorate up` on a new host, and then `quorate apply`";
             findings.add(Outcome::Warning, "coordinator", &subject, message, fix);
         }
         None => {
@@ -246,9 +244,10 @@ fn alarms(survey: &CoordinatorSurvey, findings: &mut Findings) {
 /// Returns the weight of an alarm, and its remedy.
 fn alarm(name: &str) -> (Outcome, &'static str) {
     match name {
-        "divergence" | "fault" => {
-            (Outcome::Failed, "read its log; replace it with `quorate join` if its data is damaged")
-        }
+        "divergence" | "fault" => (
+            Outcome::Failed,
+            "read its log; replace it with `quorate up --replace` if its data is damaged",
+        ),
         "store-quota" => (Outcome::Failed, "free space on its volume, or raise store.quota_bytes"),
         "stuck" => (Outcome::Failed, "run `quorate action current`, then re-issue or abandon it"),
         "cannot-vote" => (Outcome::Failed, "make the agent's data directory writable, with space"),

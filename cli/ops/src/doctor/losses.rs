@@ -84,7 +84,8 @@ pub(super) fn tolerance(
     }
     if total > 0 && total == needed {
         let message = format!("losing one coordinator of {total} stops every decision");
-        let fix = "add coordinators with `quorate join request` and `quorate join approve`";
+        let fix =
+            "add coordinators to quorate.toml; run `sudo quorate up` there, and `quorate apply`";
         findings.add(Outcome::Warning, "losses", "coordinators", message, fix);
     }
     domains(charter, operators_needed, findings);
@@ -132,7 +133,7 @@ fn machines(survey: &CoordinatorSurvey, charter: &Charter, spare: usize, finding
                     "coordinators {} run on one machine, whose loss takes the quorum",
                     ids.join(", ")
                 );
-                let fix = "move them to separate machines with `quorate join`";
+                let fix = "move them to separate machines in quorate.toml";
                 findings.add(Outcome::Warning, "losses", "coordinators", message, fix);
             }
             continue;

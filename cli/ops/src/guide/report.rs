@@ -97,9 +97,7 @@ impl Next {
             Inspect { .. } | Follow { .. } | LookAgain { .. } | Operation::Repair(_)
         );
         let next = Self::of_words(on, name, &renderer.why(step), renderer.arguments(operation));
-        Self { command: renderer.command(operation), ..next }
-            .with_placeholders(Renderer::placeholders(operation))
-            .optional(is_alternative || only_looks)
+        Self { command: renderer.command(operation), ..next }.optional(is_alternative || only_looks)
     }
 
     pub(super) fn with_placeholders(self, placeholders: Placeholders) -> Self {

@@ -27,7 +27,6 @@ pub(crate) mod pinned;
 mod remote;
 mod request;
 pub(crate) mod signed_grant;
-pub(crate) mod sinks;
 
 pub use accept::{Accepted, Joined, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};

@@ -150,7 +150,7 @@ mod tests {
 
     use super::*;
     use crate::files;
-    use crate::join::{RequestLine, sinks};
+    use crate::join::RequestLine;
 
     fn frozen(name: &str) -> String {
         let folder =
@@ -188,18 +188,5 @@ mod tests {
             it.grant.charter.truncate(end + 1);
         });
         assert!(with_one_signer.contains("too few operators"));
-    }
-
-    #[test]
-    fn the_frozen_sinks_are_read_unless_they_would_replace_other_settings_or_files() {
-        let text = frozen("sinks.json");
-        assert_eq!(sinks::commands(&sinks::parse(text.as_bytes()).unwrap()), [r#"["/bin/cat"]"#]);
-        for (old, new) in [
-            ("alertmanager.token", "cosign.pem"),
-            ("alertmanager.token", "notify./../x"),
-            ("\"notify\"", "\"raft\""),
-        ] {
-            assert!(sinks::parse(text.replace(old, new).as_bytes()).is_err(), "{new}");
-        }
     }
 }

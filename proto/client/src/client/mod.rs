@@ -175,8 +175,8 @@ impl Client {
         // An agent keeps its guard in its data directory, so a vote from here would bypass it.
         if self.identity.role() != Role::Operator {
             let message = format!(
-                "{} cannot vote through this client; enrol the program with `quorate join request \
-                 --validator`",
+                "{} cannot vote through this client; list the program in quorate.toml as an \
+                 operator with `vote_only = true`",
                 self.name()
             );
             return Err(Error::new(ErrorKind::Configuration, message));

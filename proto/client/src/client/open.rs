@@ -39,7 +39,7 @@ impl Default for Options {
 }
 
 impl Client {
-    /// Opens the `config.toml` that `quorate join accept` or `quorate init` wrote. `path` is that
+    /// Opens the `config.toml` that `quorate apply` or `quorate init` wrote. `path` is that
     /// file or its folder. The first call connects.
     ///
     /// # Errors
@@ -105,7 +105,7 @@ fn put_own_party_first(endpoints: &mut [Endpoint], charter: &Charter, own: &KeyN
 
 fn read_context(path: &Path, name: Option<&str>) -> Result<ContextEntry, Error> {
     let text = file::read_edited(path, TEXT_BYTES_MAX).map_err(|why| {
-        invalid(path, format!("{why}; name the folder `operator` that `quorate join accept` wrote"))
+        invalid(path, format!("{why}; name the folder `operator` that `quorate apply` wrote"))
     })?;
     let parsed = ClientFile::parse(&text).map_err(|why| invalid(path, why))?;
     let name = name.or(parsed.default.as_deref());

@@ -158,7 +158,7 @@ impl ClusterState {
         }
         if !member.has_agent() {
             let mut steps = self.revive(member);
-            steps.push(self.join(member, Reason::StandbyHostGone));
+            steps.push(super::regrow::join(member, Reason::StandbyHostGone));
             return steps;
         }
         // An isolation that is in force has been dealt with, whatever else is proposed.

@@ -6,7 +6,6 @@ use quorate_attest::remediation::Kind;
 
 use super::RecoveryPlan;
 use super::idle::wait_then_stop;
-use crate::names::last;
 use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Reason, Situation};
 use crate::planner::state::ClusterState;
@@ -40,7 +39,9 @@ impl ClusterState {
 
     /// Returns the steps that amend the charter. Additions come first, because they keep its votes reachable.
     pub(super) fn alignment(&self) -> Vec<PlannedStep> {
-        let Some(charter) = &self.answers.charter else { return Vec::new() };
+        if self.answers.charter.is_none() {
+            return Vec::new();
+        }
         let mut steps = Vec::new();
         let mut taken = Vec::from_iter(self.members.iter().map(|member| member.id.clone()));
         for peer in &self.unguarded {
@@ -50,15 +51,11 @@ impl ClusterState {
             let mut names = names.filter_map(|name| name.parse::<MemberId>().ok());
             let Some(member) = names.find(|name| !taken.contains(name)) else { continue };
             taken.push(member.clone());
-            let (network, address) =
-                (Some(charter.origin.network.to_string()), client_address(peer));
-            let join = Operation::Join { member, network, address, has_coordinator: false };
+            let join = Operation::Join { member, address: client_address(peer) };
             steps.push(join.because(Reason::Unguarded));
         }
-        let operators = charter.operator.iter().map(|it| last(it.key.name().as_str()).to_owned());
         for member in self.select(|member| member.is_unlisted) {
-            let operators = operators.clone().collect();
-            let remove = Operation::Remove { member: member.id.clone(), operators };
+            let remove = Operation::Remove { member: member.id.clone() };
             steps.push(remove.because(Reason::Unlisted).when(When::IfRemoved));
             if !self.has_left(member) || !member.has_agent() {
                 continue;

@@ -45,20 +45,6 @@ impl ClusterState {
         Some(RecoveryPlan::new(situation, false, steps))
     }
 
-    /// Returns the step that begins the replacement of a member's host, and of a coordinator on it.
-    pub(super) fn join(&self, member: &Member, reason: Reason) -> PlannedStep {
-        let agent = &member.status.agent;
-        let network = agent.rsplit_once("/agent/").map(|(network, _)| network.to_owned());
-        // A recovery has removed the coordinators of the lost hosts.
-        let has_coordinator = self.answers.charter.as_ref().is_some_and(|charter| {
-            agent.parse().is_ok_and(|name| charter.host_of(&name).is_some())
-                || charter.shares_hosts() && charter.coordinator.len() < 3
-        });
-        let join =
-            Operation::Join { member: member.id.clone(), network, address: None, has_coordinator };
-        join.because(reason).when(When::IfHostLost)
-    }
-
     /// Returns the step for a member that hangs: a start does nothing while its process runs.
     pub(super) fn restart(&self, member: &Member) -> PlannedStep {
         let step = match self.proposed_for(Kind::Restart, member) {
@@ -117,7 +103,7 @@ impl ClusterState {
             let enrol = Operation::Enrol { member: member.id.clone(), agent };
             steps.push(enrol.because(Reason::HostGone).when(When::IfHostLost));
             steps.push(run_agent(Some(member), Reason::HostGone));
-            steps.push(self.join(member, Reason::NeedsOwnKeys));
+            steps.push(join(member, Reason::NeedsOwnKeys));
         } else if !member.is_tombstoned() {
             steps.extend(self.start_again(member));
         }
@@ -201,6 +187,13 @@ impl ClusterState {
             && (self.answers.system.keeps_old_data || member.is_emptied())
             && replaceable::judge(&self.answers.readings, &member.id).is_ok()
     }
+}
+
+/// Returns the step that begins the replacement of a member's host.
+pub(super) fn join(member: &Member, reason: Reason) -> PlannedStep {
+    Operation::Join { member: member.id.clone(), address: None }
+        .because(reason)
+        .when(When::IfHostLost)
 }
 
 /// Returns the step in place of a rejoin that would replace the best known copy.

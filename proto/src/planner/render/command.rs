@@ -17,6 +17,8 @@ pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
 pub const SETUP_FILE: &str = "setup-member.sh";
 /// The next step while a settlement is open.
 pub const SETTLE: &str = "quorate recover settle";
+/// The one command on a new host.
+pub const UP: [&str; 3] = ["sudo", "quorate", "up"];
 /// The value of `--accept-loss` for data that has no history in common with the kept one.
 const UNRELATED: &str = "unrelated";
 
@@ -112,7 +114,7 @@ impl Renderer {
             Operation::Cure { cause, .. } => {
                 quorate("agent cure").argument(cause).option("--config", AGENT_CONFIG)
             }
-            Operation::Remove { member, operators } => self.remove(member, operators),
+            Operation::Remove { .. } => self.calling(quorate("apply")),
             Operation::Withdraw { proposal, operator } => {
                 let withdraw = quorate("proposal withdraw").argument(short(proposal));
                 self.signed_by(withdraw.option("--reason", "its preflight fails"), operator)
@@ -137,9 +139,7 @@ impl Renderer {
                     enrol.option("--new-journal", AGENT_CONFIG).option("--reason", "new host"),
                 )
             }
-            Operation::Join { member, network, address, has_coordinator } => {
-                self.join(member, network.as_deref(), address.as_deref(), *has_coordinator)
-            }
+            Operation::Join { .. } => return UP.map(str::to_owned).into(),
             Operation::Declare(Declare { is_restored: true, .. }) => {
                 self.calling(adopting(&self.cluster))
             }
@@ -203,12 +203,6 @@ impl Renderer {
         shell::command(self.arguments(operation))
     }
 
-    /// Lists the words in [`Self::arguments`] that the reader has to replace.
-    pub fn placeholders(operation: &Operation) -> &'static [&'static str] {
-        let Operation::Join { network, address: None, .. } = operation else { return &[] };
-        if network.is_some() { &["HOST", "PORT"] } else { &["NETWORK", "HOST", "PORT"] }
-    }
-
     /// Completes a command that talks to the coordinators as the reader.
     fn calling(&self, command: Command) -> Command {
         self.context.iter().fold(command, |command, context| command.option("--context", context))
@@ -232,38 +226,6 @@ impl Renderer {
         } else {
             command.option("--key", format_args!("{operator}.pem"))
         }
-    }
-
-    /// Amends the charter if the reader has enough keys. Otherwise it prints the draft, and how to sign it.
-    fn remove(&self, member: &MemberId, operators: &[String]) -> Command {
-        let keys = Vec::from_iter(operators.iter().filter_map(|name| self.keys.get(name)));
-        let removing = |verb| {
-            quorate(verb).option("--remove", format_args!("member/{}", self.qualified(member)))
-        };
-        self.calling(if 2 * keys.len() > operators.len() {
-            keys.iter().fold(removing("join approve"), |command, key| command.option("--key", key))
-        } else {
-            removing("join draft")
-        })
-    }
-
-    fn qualified(&self, member: &MemberId) -> String {
-        if self.names_cluster { format!("{}/{member}", self.cluster) } else { member.to_string() }
-    }
-
-    fn join(
-        &self,
-        member: &MemberId,
-        network: Option<&str>,
-        address: Option<&str>,
-        has_coordinator: bool,
-    ) -> Command {
-        let agent = format!("{}={}", self.qualified(member), address.unwrap_or("HOST:PORT"));
-        let request = quorate("join request")
-            .argument("/etc/quorate")
-            .option("--network", network.unwrap_or("NETWORK"))
-            .option("--agent", agent);
-        if has_coordinator { request.option("--coordinator", "HOST") } else { request }
     }
 }
 

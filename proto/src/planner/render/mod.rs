@@ -5,12 +5,10 @@ mod sentence;
 mod start;
 mod word;
 
-use std::collections::BTreeMap;
-
 use quorate_attest::id::{ClusterId, MemberId};
 
 pub(super) use self::command::adopting;
-pub use self::command::{AGENT_CONFIG, SETTLE, SETUP_FILE, in_context};
+pub use self::command::{AGENT_CONFIG, SETTLE, SETUP_FILE, UP, in_context};
 use super::first_step::FirstStep;
 use super::state::ClusterState;
 use super::step::{Operation, PlannedStep};
@@ -31,8 +29,6 @@ pub struct Renderer {
     pub context: Option<String>,
     /// The contexts of the reader's configuration, by which other operators can vote.
     pub contexts: Vec<String>,
-    /// The signing keys that the reader has at hand, by the name of their context.
-    pub keys: BTreeMap<String, String>,
     /// Whether a guided command shows the steps. That command says itself how to go on, and offers the
     /// attestation `stays-off` in its own prompt.
     pub is_guided: bool,
@@ -46,7 +42,6 @@ impl Renderer {
             names_cluster: state.answers.has_other_clusters,
             context: None,
             contexts: Vec::new(),
-            keys: BTreeMap::new(),
             is_guided: false,
         }
     }

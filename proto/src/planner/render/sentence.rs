@@ -11,6 +11,8 @@ use crate::planner::reason::{Caution, Reason, Situation};
 use crate::planner::state::ClusterState;
 use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 
+const NEW_HOST: &str = "Correct its address in quorate.toml. Run this on that host, and then \
+                        `quorate apply` as the operators:";
 const KEEP: &str = "Keep every data directory as it is.";
 const RELEASE: &str = "run `quorate agent release --wait` on its host, then:";
 const END_ISOLATION: &str = "end its isolation. An end that would discard acknowledged writes is \
@@ -160,7 +162,7 @@ fn caution(renderer: &Renderer, caution: &Caution, name: &str) -> String {
         ),
         Caution::GuidedRegrowth => format!(
             "To grow back, run `{}`. It prints one command for each new host and one for each \
-             approving operator, and no file is copied. The following steps do the same by hand.\n",
+             approving operator. The following steps do the same by hand.\n",
             quorate("declare-dead").argument(&renderer.cluster)
         ),
         Caution::LastResort => "Go on only if the steps above do not help.\n".to_owned(),
@@ -231,13 +233,20 @@ impl Renderer {
                 "Quorate only watches {name}. If {name} hangs or stays out of the cluster, restart \
                  it with its service manager. Then look again:"
             ),
-            Reason::Unguarded => format!(
-                "The system has a member that the charter lacks, so no agent guards it. To add it \
-                 as {name}, run this on its host, and then the commands that it prints:"
-            ),
+            Reason::Unguarded => {
+                let address = match &step.operation {
+                    Operation::Join { address: Some(address), .. } => address.as_str(),
+                    _ => "HOST:PORT",
+                };
+                format!(
+                    "The system has a member that the charter lacks, so no agent guards it. In \
+                     quorate.toml, add `{name} = \"{address}\"` to its `members`, and a table \
+                     [host.{name}]. Run this on its host, and then `quorate apply` as the operators:"
+                )
+            }
             Reason::Unlisted => format!(
                 "The system no longer lists {name} as a member. If it was removed on purpose, take \
-                 it out of the charter too:"
+                 it and its host out of quorate.toml, and let the operators run:"
             ),
 
             Reason::NoCoordinatorQuorum => format!(
@@ -455,9 +464,9 @@ impl Renderer {
                 "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
                  on a new host, and run there as an operator (on the old host, only the second line):"
             ),
-            Reason::NeedsOwnKeys => String::from(
+            Reason::NeedsOwnKeys => format!(
                 "Without that folder, at another address, or if the host also ran a coordinator, \
-                 give the new host its own keys instead. Run there:",
+                 give the new host its own keys instead. {NEW_HOST}"
             ),
             Reason::ProbesLag(member) => format!(
                 "The agent of {member} reports that it participates, so keep its data, and look \
@@ -532,7 +541,7 @@ impl Renderer {
             Reason::StaysIdle { can_rejoin: false } => "Otherwise restart it:".to_owned(),
 
             Reason::StandbyHostGone => {
-                "If it is gone, give a new host its own keys. Run there:".to_owned()
+                format!("If it is gone, give a new host its own keys. {NEW_HOST}")
             }
             Reason::NotFollowing { primary } => format!(
                 "{name} answers, but does not follow {primary}. Its alarm names the cause. Wait if \

@@ -1,14 +1,6 @@
 # shellcheck shell=bash
 # Two parties own five coordinators without agents, and each keeps one. chen only votes, for ben's party.
 
-# Asks coordinator 1 for its sinks as coordinator $1, with an empty ticket, and prints the refusal.
-copy_sinks() {
-    local folder=hosts/coordinator-$1
-    head -c 5 /dev/zero | curl -sS --http2 --cacert "$folder/ca.pem" --cert "$folder/tls.pem" --key "$folder/tls.key" \
-        -H 'content-type: application/grpc' --data-binary @- -D - "https://127.0.0.1:$PORT/quorate.v1.Grants/CopySinks" |
-        sed 's/%20/ /g'
-}
-
 # shellcheck disable=SC2034 # The prelude uses it.
 POLL_SECONDS=0.3
 init --members "$(members)" --coordinators 5
@@ -25,8 +17,6 @@ for n in 1 2 3 4 5; do start "hosts/coordinator-$n/coordinator.toml"; done
 separate_machines ana ben chen
 eventually voters 1 2 3 4 5
 eventually quorate log export > /dev/null
-says 'belong to another party' copy_sinks 2
-says 'no grant for it' copy_sinks 3
 sleep 3
 
 stop hosts/coordinator-{3,4,5}

@@ -35,7 +35,7 @@ async fn a_failed_restart_and_its_recovery_time_are_notified() {
 
     let overdue = fake.event("quorate.recovery.overdue").await;
     assert_eq!(overdue["data"]["since"], "2020-01-01T00:00:00Z");
-    let place = "an operator's machine, in any writable directory, with QUORATE_CONFIG set to that \
+    let place = "an operator's machine, with QUORATE_CONFIG set to that \
                  operator's config.toml";
     let details =
         json!({"asks-person": "true", "run-on": place, "target": "member:n2", "timer": "rto-max"});

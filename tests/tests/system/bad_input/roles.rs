@@ -102,7 +102,6 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Executors/RunPreflight", Operators),
     ("quorate.v1.Executors/SubmitInspection", Agents(messages::inspection)),
     ("quorate.v1.Executors/SubmitPreflight", Agents(messages::preflight)),
-    ("quorate.v1.Grants/CopySinks", Listed(&[Role::Coordinator, Role::Operator])),
     ("quorate.v1.Grants/FetchGrant", Anyone),
     ("quorate.v1.Hosts/ExchangeConfirmations", AnyOf(&[Role::Coordinator, Role::Agent])),
     ("quorate.v1.Hosts/InspectHost", Read),

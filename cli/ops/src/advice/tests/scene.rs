@@ -14,7 +14,7 @@
 //! | `log start`, `log declaration`, `log new-host MEMBER` | effective changes of the verified log, which has four members. The start is the one that is planned at that point |
 //! | `after SECONDS` | the time since those changes |
 //! | `incarnation N`, `no-leader`, `no-charter`, `unsettled`, `hosts-wait` (after a verdict), `other-clusters` | the coordinators |
-//! | `--context NAME`, `--member MEMBER`, `--dead MEMBER=HOW`, `keys` | the operator's flags, and whether two operators' keys are at hand |
+//! | `--context NAME`, `--member MEMBER`, `--dead MEMBER=HOW` | the operator's flags |
 
 use std::sync::LazyLock;
 
@@ -50,7 +50,6 @@ pub(super) struct Scene {
     answers: Answers,
     members: Vec<String>,
     has_charter: bool,
-    has_keys: bool,
     elapsed_seconds: u64,
     world: Option<World>,
     declared: LeafIndex,
@@ -66,7 +65,6 @@ impl Scene {
             answers: Answers::new(status, readings, read::system(DECLARES)),
             members: Vec::new(),
             has_charter: true,
-            has_keys: false,
             elapsed_seconds: 0,
             world: None,
             declared: LeafIndex::MIN,
@@ -122,7 +120,6 @@ impl Scene {
                     .facts
                     .extend(members.iter().map(|it| fact(it, FactKind::Host, &[it, "watching"])));
             }
-            ["keys"] => self.has_keys = true,
             ["no-leader"] => answers.has_leader = false,
             ["no-charter"] => self.has_charter = false,
             ["unsettled"] => answers.facts.push(fact("n1", FactKind::Unsettled, &[])),
@@ -204,10 +201,6 @@ impl Scene {
         let mut renderer = Renderer::new(state);
         renderer.context.clone_from(&self.context);
         renderer.contexts = vec!["ben".to_owned()];
-        if self.has_keys {
-            renderer.keys =
-                ["ana", "ben"].map(|name| (name.to_owned(), format!("{name}/key.pem"))).into();
-        }
         renderer
     }
 }

@@ -7,7 +7,6 @@ use std::path::Path;
 
 use quorate_attest::id::Digest;
 use quorate_platform::file::{self, Replace};
-use quorate_platform::identity::Role;
 use quorate_proto::names::last;
 
 use super::attested::Attested;
@@ -22,7 +21,7 @@ use crate::guide::confirm::{Danger, Question};
 use crate::guide::console::Console;
 use crate::guide::report::{Next, Place};
 use crate::join::signed_grant::{self, Verified};
-use crate::join::{self, Grant, MemberName, RequestLine, fetch, launch, sinks};
+use crate::join::{self, Grant, MemberName, RequestLine, fetch, launch};
 
 pub(super) struct NewHost<'a> {
     pub(super) agent: &'a (MemberName, Option<HostPort>),
@@ -61,9 +60,6 @@ impl NewHost<'_> {
                 "This host has joined. Install its certificates, and then repeat this command.";
             reporter.end(("accepted", summary.to_owned()), certificates, Exit::Ok)?;
             return Ok(Exit::Ok);
-        }
-        for joined in accepted.roles.iter().filter(|it| it.identity.role() == Role::Coordinator) {
-            Box::pin(self.copy_sinks(&joined.config, &ticket, &grant)).await?;
         }
         accepted.warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
         if let Some(installer) = installer {
@@ -194,26 +190,6 @@ impl NewHost<'_> {
         let act = "Run this host with the settings and commands above";
         let other = "have the operators approve a new request, which --into NEW_DIR makes";
         self.ask(act, verified.grant.is_pinned(), other)
-    }
-
-    async fn copy_sinks(&self, config: &Path, ticket: &[u8], grant: &Grant) -> Result<(), Failure> {
-        if !sinks::are_set(config)? {
-            let copy = sinks::fetch(config, &self.args.growth.from, ticket).await?;
-            let commands = sinks::commands(&copy);
-            if !commands.is_empty() {
-                let act = format!(
-                    "Page like the other coordinators, by running {}",
-                    commands.join(" and ")
-                );
-                let other = format!(
-                    "add your own table [notify] to {}, and repeat this command",
-                    config.display()
-                );
-                self.ask(&act, grant.pins_sinks(&commands), &other)?;
-            }
-            sinks::write(config, &copy)?;
-        }
-        sinks::check(config)
     }
 
     /// Asks the host's owner. `--confirm` answers only for commands that the charter pins, because no

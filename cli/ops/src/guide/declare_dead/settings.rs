@@ -6,7 +6,7 @@ use quorate_attest::key::VerifierKey;
 use super::Guide;
 use crate::failure::Failure;
 use crate::guide::console::Console;
-use crate::join::{Grant, pinned, sinks};
+use crate::join::{Grant, pinned};
 
 impl Guide<'_> {
     fn settings_topic(&self) -> String {
@@ -21,15 +21,7 @@ impl Guide<'_> {
         grants: &[Grant],
     ) -> Result<Charter, Failure> {
         let (mailbox, client) = (self.find_mailbox(old).await, &self.session.client);
-        let mut commands = Vec::new();
-        if let Some(id) = mailbox {
-            // Another party's coordinator refuses this, and gives the new host no sinks either.
-            let copy = client.copy_sinks(id, Vec::new()).await.ok();
-            commands.extend(
-                copy.and_then(|it| sinks::parse(&it).ok()).iter().flat_map(sinks::commands),
-            );
-        }
-        let (charter, texts) = pinned::pin(draft, grants, &commands)?;
+        let (charter, texts) = pinned::pin(draft, grants, &[])?;
         if let Some(id) = mailbox {
             client.post_letter(id, &self.settings_topic(), pinned::encode(&texts)?).await?;
         }

@@ -1,15 +1,14 @@
 //! The `Grants` service: what a new host fetches with its ticket.
 
 use quorate_attest::id::Digest;
-use quorate_platform::identity::Role;
 use quorate_proto::{
     client::grant_topic,
     pb::v1::{self as pb, grants_server::Grants},
 };
 use tonic::{Request, Response, Status};
 
-use super::{FETCHES_PER_SECOND, MailboxService, limited, not_allowed};
-use crate::{admission::Connection, replica::error::malformed};
+use super::{FETCHES_PER_SECOND, MailboxService, limited};
+use crate::admission::Connection;
 
 /// The number of addresses above which the rate limit forgets those that have been quiet.
 const ADDRESSES_KEPT: usize = 1_024;
@@ -50,30 +49,5 @@ impl Grants for MailboxService {
         self.limit_address(&request)?;
         let body = self.grant(request.into_inner().ticket).await.unwrap_or_default();
         Ok(Response::new(pb::FetchGrantResponse { body }))
-    }
-
-    async fn copy_sinks(
-        &self,
-        request: Request<pb::CopySinksRequest>,
-    ) -> Result<Response<pb::CopySinksResponse>, Status> {
-        let (id, caller, charter) = (self.id, self.listed(&request)?, self.charter());
-        if charter.party_of(&caller.key_name()) != charter.party_of_coordinator(id) {
-            let what = format!("the sinks of coordinator {id} belong to another party");
-            return Err(not_allowed(&caller, "the coordinators of its own party", what));
-        }
-        if charter.has_full_rights(&caller.key_name()) {
-            let sinks = self.notify.export_commands().map_err(Status::internal)?;
-            return Ok(Response::new(pb::CopySinksResponse { sinks }));
-        }
-        if caller.role() != Role::Coordinator {
-            let what = format!("{caller} may only vote, and cannot read the sinks");
-            return Err(not_allowed(&caller, "coordinators and operators", what));
-        }
-        if self.grant(request.into_inner().ticket).await.is_none() {
-            return Err(malformed("ticket", "no grant for it is here; ask another coordinator"));
-        }
-        let sinks = self.notify.export().map_err(Status::internal)?;
-        tracing::warn!(%caller, "passed the notification settings to a new coordinator");
-        Ok(Response::new(pb::CopySinksResponse { sinks }))
     }
 }

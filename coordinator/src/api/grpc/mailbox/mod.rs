@@ -29,7 +29,6 @@ pub(crate) use self::host::Mode;
 use super::{ANSWER_BYTES_MAX, caller, parse_optional, size_limit::Room};
 use crate::{
     admission::Limiter,
-    notify::Settings,
     replica::{authority, error::malformed},
     runtime::{clock::Clock, config::Config},
     storage::{
@@ -54,7 +53,6 @@ pub(crate) struct MailboxService {
     data_dir: PathBuf,
     clock: Clock,
     wait: Wait,
-    notify: Arc<Settings>,
     mode: Mode,
     /// Also held while an order is written.
     letters: Arc<Mutex<Letters>>,
@@ -77,18 +75,12 @@ fn not_allowed(caller: &Identity, admitted: &str, what: String) -> Status {
 }
 
 impl MailboxService {
-    pub(crate) fn new(
-        config: &Config,
-        clock: Clock,
-        wait: Wait,
-        notify: Arc<Settings>,
-        mode: Mode,
-    ) -> Self {
+    pub(crate) fn new(config: &Config, clock: Clock, wait: Wait, mode: Mode) -> Self {
         let (id, data_dir) = (config.id, config.data_dir.clone());
         let letters = Arc::new(Mutex::new(Letters::load(&data_dir)));
         let writes = Arc::new(RateLimiter::hashmap(Quota::per_second(WRITES_PER_SECOND)));
         let fetches = Arc::new(RateLimiter::hashmap(Quota::per_second(FETCHES_PER_SECOND)));
-        Self { id, data_dir, clock, wait, notify, mode, letters, writes, fetches }
+        Self { id, data_dir, clock, wait, mode, letters, writes, fetches }
     }
 
     /// Adds both services to `routes`.
