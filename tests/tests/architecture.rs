@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         upgrade deployment background local join proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment background join description local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (
@@ -191,6 +191,7 @@ const MAY_NAME_A_SYSTEM: &[&str] = &[
     "node/systems/src/nostr/nostream.rs",
     // The flags of `init`, and the file names of the shipped playbooks.
     "cli/src/command/init/system.rs",
+    "cli/ops/src/description/options.rs",
     "cli/ops/src/files/playbook.rs",
     // The name `neo` selects a BFT quorum, and the replay of old logs depends on that.
     "proto/attest/src/charter/roster.rs",

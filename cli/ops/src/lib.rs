@@ -18,6 +18,7 @@ pub mod checklist;
 pub mod clock;
 pub mod declare_dead;
 pub mod deployment;
+pub mod description;
 pub mod doctor;
 pub mod draft;
 pub mod evidence;

@@ -8,7 +8,6 @@
 //! * Every step can be interrupted and repeated, and one command at a time works on a directory.
 
 mod actions;
-mod file;
 mod found;
 
 use std::collections::BTreeSet;
@@ -25,8 +24,8 @@ use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, GetStatusRequest, MemberStatus};
 use serde::Serialize;
 
-pub use self::file::DeploymentFile;
 use crate::background::{Daemon, POLL, Started};
+pub use crate::description::DeploymentFile;
 use crate::failure::{Failure, LocalReason};
 use crate::session::{CLIENT_CONFIG, LOCAL_FILE, LOCAL_STATE, Options, Session};
 use crate::{clock, files};
@@ -86,7 +85,13 @@ impl Local {
     /// # Errors
     /// It is missing or invalid.
     pub fn file(&self) -> Result<DeploymentFile, Failure> {
-        DeploymentFile::read(&self.directory.join(LOCAL_FILE))
+        let file = DeploymentFile::read(&self.directory.join(LOCAL_FILE))?;
+        match file.trial {
+            Some(_) => Ok(file),
+            None => {
+                Err(file.refuse(1, "a trial on one machine needs voters, coordinators and port"))
+            }
+        }
     }
 
     /// Founds the deployment unless it exists, gives each host its actions, starts the daemons that do
@@ -114,8 +119,8 @@ impl Local {
         })?;
 
         let mut pending = Vec::new();
-        for host in file.hosts() {
-            pending.extend(actions::Update::due(file, host, agent(&state, host))?);
+        for host in &file.hosts {
+            pending.extend(actions::Update::due(file, host, agent(&state, &host.name))?);
         }
         for update in &pending {
             self.stop(&update.agent, say).await?;
@@ -195,11 +200,11 @@ impl Local {
         if status.head.is_none() || status.clusters.is_empty() {
             return Err("the coordinators have certified nothing yet".to_owned());
         }
-        for id in 1..=u64::from(file.coordinators) {
+        for (id, _) in (1..).zip(file.coordinators()) {
             let answer = Box::pin(session.client.status_of(id, false)).await;
             answer.map_err(|why| format!("coordinator {id} does not answer: {why}"))?;
         }
-        for host in file.hosts() {
+        for host in file.hosts.iter().map(|host| &host.name) {
             // A coordinator takes an agent for live for some seconds after its end.
             let is_new = started.iter().any(|one| one.daemon == agent(&self.state(), host));
             let checks_in = |it: &MemberStatus| {
@@ -240,8 +245,8 @@ impl Local {
     fn daemons_of(&self, file: &DeploymentFile) -> Vec<Daemon> {
         let state = self.state();
         let coordinator = |id| daemon(Role::Coordinator, &state.join(format!("coordinator-{id}")));
-        let agents = file.hosts().map(|host| agent(&state, host));
-        (1..=file.coordinators).map(coordinator).chain(agents).collect()
+        let agents = file.hosts.iter().map(|host| agent(&state, &host.name));
+        (1..=file.coordinators().len()).map(coordinator).chain(agents).collect()
     }
 }
 

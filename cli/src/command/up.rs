@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::shell;
+use quorate_ops::description::Host;
 use quorate_ops::failure::Failure;
 use quorate_ops::local::{self, Changes, DeploymentFile, Local};
 use quorate_ops::session::CLIENT_CONFIG;
@@ -47,7 +48,7 @@ pub(crate) struct DownArgs {
 /// The parts of a deployment, by its file.
 #[derive(Serialize)]
 pub(super) struct Described {
-    coordinators: u16,
+    coordinators: usize,
     voters: Vec<String>,
     /// The names of each host's actions.
     hosts: BTreeMap<String, Vec<String>>,
@@ -55,8 +56,12 @@ pub(super) struct Described {
 
 impl Described {
     pub(super) fn of(file: &DeploymentFile) -> Self {
-        let hosts = file.hosts().map(|host| (host.to_string(), file.action_names(host))).collect();
-        Self { coordinators: file.coordinators, voters: file.voters.clone(), hosts }
+        let names = |host: &Host| host.actions.iter().map(|it| it.name.clone()).collect();
+        Self {
+            coordinators: file.coordinators().len(),
+            voters: file.operators.iter().map(|it| it.name.to_string()).collect(),
+            hosts: file.hosts.iter().map(|host| (host.name.to_string(), names(host))).collect(),
+        }
     }
 
     pub(super) fn draw(&self, paper: &mut Paper) {
@@ -155,9 +160,9 @@ fn next_steps(directory: &Path, state: &Path, file: &DeploymentFile, env: &Env) 
             keys.iter().flatten().fold(bare, |run, key| run.argument(format!("{key}=VALUE")))
         };
         steps.push(run().flag("--no-wait").to_string());
-        let others = file.voters.iter().skip(1).take(file.voters.len() / 2);
+        let others = file.operators.iter().skip(1).take(file.operators.len() / 2);
         for (voter, left) in others.clone().zip((0..others.len()).rev()) {
-            let vote = run().option("--context", voter);
+            let vote = run().option("--context", &voter.name);
             steps.push(if left == 0 { vote } else { vote.flag("--no-wait") }.to_string());
         }
     }

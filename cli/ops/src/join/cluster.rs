@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     /// Returns a deployment of this cluster alone, with the settings of `init`.
-    pub(super) fn deployment(&self, network: &NetworkName) -> Deployment {
+    pub(crate) fn deployment(&self, network: &NetworkName) -> Deployment {
         Deployment {
             network: network.clone(),
             cluster: self.name.clone(),

@@ -20,9 +20,10 @@ use crate::deployment::config::{self, AgentAt, Coordinators};
 use crate::failure::{Failure, chain};
 use crate::tls::{self, Authority};
 
-const FORMAT: &str = "quorate-join-grant/v2";
-/// Version 1 only lacks `member_certificate`, and so needs no reader of its own.
-const READABLE: [&str; 2] = ["quorate-join-grant/v1", FORMAT];
+const FORMAT: &str = "quorate-join-grant/v3";
+const WITH_SETTINGS: &str = "quorate-join-grant/v2";
+/// The older versions only lack keys or have `files`, and so need no reader of their own.
+const READABLE: [&str; 3] = ["quorate-join-grant/v1", WITH_SETTINGS, FORMAT];
 const SIGNED_FORMAT: &str = "quorate-signed-grant/v1";
 /// The largest grant: a charter, and the configuration of an agent with its playbooks.
 const BYTES_MAX: u64 = 8 << 20;
@@ -41,7 +42,7 @@ pub struct Issuer<'a> {
     pub describe: Describe<'a>,
 }
 
-/// `quorate-join-grant/v2`, or with an operator's signature `quorate-signed-grant/v1`.
+/// `quorate-join-grant/v3`, or with an operator's signature `quorate-signed-grant/v1`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
@@ -51,6 +52,9 @@ pub struct Grant {
     /// The trusted authorities in PEM; empty if there are no certificates.
     pub(super) authorities: String,
     pub(super) roles: Vec<Part>,
+    /// The client and the peer address of each coordinator that the charter does not record.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    coordinators: BTreeMap<u64, [String; 2]>,
     /// An operator's note on the rest, which an [`Envelope`] carries.
     #[serde(skip)]
     pub(super) approval: Option<String>,
@@ -96,15 +100,17 @@ pub(super) struct Part {
     /// The instance of an agent's journal.
     pub(super) journal: Option<String>,
     /// The text of each configuration file, by its path in the role's folder.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) files: BTreeMap<String, String>,
 }
 
 impl Grant {
-    /// Answers `request`, and also returns warnings.
+    /// Answers `request` with settings for each role, and also returns warnings.
     ///
     /// # Errors
-    /// The charter does not list one of its keys, or a certificate cannot be issued.
+    /// As [`Grant::certify`].
     pub fn issue(issuer: &Issuer<'_>, request: &Request) -> Result<(Self, Vec<String>), Failure> {
+        let (mut grant, mut warnings) = Self::certify(issuer, request)?;
         let charter = &issuer.charter.statement;
         let mut all = issuer.coordinators.clone();
         for (id, address) in charter.coordinator_addresses() {
@@ -112,32 +118,47 @@ impl Grant {
         }
         let mut current = all.clone();
         current.retain(|id, _| charter.node_ids().any(|listed| listed == *id));
+        for (part, (role, keys)) in grant.roles.iter_mut().zip(request.keys()) {
+            let Some(key) = listed(charter, role, keys.signing.public()) else { continue };
+            if let Some(own) = request.coordinator().filter(|_| role == Role::Coordinator) {
+                let id = charter.node_id(key.name()).unwrap_or_default();
+                let listen = [own.client.listen(), own.peer.listen()];
+                let text = config::coordinator_among(id, listen, &all, None, None);
+                part.files.insert("coordinator.toml".to_owned(), text);
+            } else if let Some(own) = request.agent().filter(|_| role == Role::Agent) {
+                part.files = issuer.agent_files(key, own, &current, &mut warnings)?;
+            } else {
+                let cluster = charter.cluster.first().filter(|_| charter.cluster.len() == 1);
+                let context = [(id_of(key).to_owned(), ".".to_owned())];
+                let text = config::contexts_of(&context, &current, cluster.map(|line| &line.name));
+                part.files.insert("config.toml".to_owned(), text);
+            }
+        }
+        let (format, coordinators) = (WITH_SETTINGS.to_owned(), BTreeMap::new());
+        Ok((Self { format, coordinators, ..grant }, warnings))
+    }
+
+    /// Answers `request`, and also returns warnings.
+    ///
+    /// # Errors
+    /// The charter does not list one of its keys, or a certificate cannot be issued.
+    pub fn certify(issuer: &Issuer<'_>, request: &Request) -> Result<(Self, Vec<String>), Failure> {
+        let charter = &issuer.charter.statement;
         let (mut roles, mut warnings) = (Vec::new(), Vec::new());
         if let Some((role, keys)) = &request.coordinator {
-            let (key, mut part) =
-                issuer.part(Role::Coordinator, keys, vec![role.client.host.clone()])?;
-            let id = charter.node_id(key.name()).unwrap_or_default();
-            let listen = [role.client.listen(), role.peer.listen()];
-            // A removed coordinator may still lead, and send the log.
-            let text = config::coordinator_among(id, listen, &all, None, None);
-            part.files.insert("coordinator.toml".to_owned(), text);
-            roles.push(part);
+            roles.push(issuer.part(Role::Coordinator, keys, vec![role.client.host.clone()])?.1);
         }
-        if let Some((role, keys)) = &request.agent {
+        if let Some((_, keys)) = &request.agent {
             let (key, mut part) = issuer.part(Role::Agent, keys, Vec::new())?;
-            part.files = issuer.agent_files(key, role, &current, &mut warnings)?;
             part.member_certificate = issuer.member_certificate(key, keys, &mut warnings)?;
             part.journal = Some(request.journal().to_string());
             roles.push(part);
         }
         if let Some((_, keys)) = &request.operator {
-            let (key, mut part) = issuer.part(Role::Operator, keys, Vec::new())?;
-            let cluster = charter.cluster.first().filter(|_| charter.cluster.len() == 1);
-            let context = [(id_of(key).to_owned(), ".".to_owned())];
-            let text = config::contexts_of(&context, &current, cluster.map(|line| &line.name));
-            part.files.insert("config.toml".to_owned(), text);
-            roles.push(part);
+            roles.push(issuer.part(Role::Operator, keys, Vec::new())?.1);
         }
+        let recorded = charter.coordinator_addresses();
+        let others = issuer.coordinators.iter().filter(|(id, _)| !recorded.contains_key(id));
         let authorities = issuer.authority.map(|own| match own.certificate_pem() {
             own if issuer.trusted.contains(own.trim()) => issuer.trusted.to_owned(),
             own => [own, issuer.trusted].join("\n"),
@@ -152,6 +173,9 @@ impl Grant {
             charter: String::from_utf8_lossy(&issuer.charter.to_bytes()).into_owned(),
             authorities: authorities.unwrap_or_default(),
             roles,
+            coordinators: others
+                .map(|(id, it)| (*id, [it.client.clone(), it.peer.clone()]))
+                .collect(),
             approval: None,
         };
         Ok((grant, warnings))
@@ -192,8 +216,18 @@ impl Grant {
     }
 
     /// Returns the digest by which the newcomer and the operators compare the grant.
+    ///
+    /// It leaves out the charter's signatures, so that a grant can be signed before the last of them.
     pub fn fingerprint(&self) -> Digest {
-        Digest::of(json(self).as_bytes())
+        let text = self.charter.split_once("\n\n").filter(|_| self.format == FORMAT);
+        let charter = text.map_or(self.charter.as_str(), |(text, _)| text).to_owned();
+        Digest::of(json(&Self { charter, ..self.clone() }).as_bytes())
+    }
+
+    /// Returns the addresses of the coordinators that its charter does not record.
+    pub fn coordinators(&self) -> BTreeMap<u64, CoordinatorAddress> {
+        let all = self.coordinators.clone().into_iter();
+        all.map(|(id, [client, peer])| (id, CoordinatorAddress { client, peer })).collect()
     }
 
     /// Returns whether its charter lists the keys of `request`, unlike a grant for an earlier host.

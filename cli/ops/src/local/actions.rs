@@ -13,8 +13,8 @@ use quorate_platform::file::{self, Replace};
 use rustix::fs::Access;
 use toml::{Table, Value};
 
-use super::file::{Action, DeploymentFile};
 use crate::background::Daemon;
+use crate::description::{Action, DeploymentFile, Host};
 use crate::failure::{Failure, chain};
 
 /// The name of the included file.
@@ -26,7 +26,7 @@ const HOME: &str = "../..";
 
 /// Refuses a script that could not be run, before anybody votes for it.
 pub(super) fn check_programs(file: &DeploymentFile, directory: &Path) -> Result<(), Failure> {
-    for action in file.hosts().flat_map(|host| file.actions_of(host)) {
+    for action in file.hosts.iter().flat_map(|host| &host.actions) {
         let program = |key: &str| action.settings.get(key)?.as_array()?.first()?.as_str();
         let programs = ["command", "check", "verify"].into_iter().filter_map(program);
         let own_directory = action.settings.get("directory").and_then(Value::as_str);
@@ -35,20 +35,17 @@ pub(super) fn check_programs(file: &DeploymentFile, directory: &Path) -> Result<
                 if locate(Path::new(program), directory, None).is_some() {
                     continue;
                 }
-                return Err(file
-                    .refuse(action, format_args!("{program} is not on the PATH"))
+                return Err(refuse(file, action, format_args!("{program} is not on the PATH"))
                     .help(format!("write ./{program} for a script in the action's directory")));
             }
             let path = directory.join(own_directory.unwrap_or_default()).join(program);
             if !path.is_file() {
-                return Err(file
-                    .refuse(action, format_args!("there is no file {program}"))
+                return Err(refuse(file, action, format_args!("there is no file {program}"))
                     .help("write that script, or name another one there"));
             }
             if rustix::fs::access(&path, Access::EXEC_OK).is_err() {
                 let path = PathBuf::from_iter(path.components());
-                return Err(file
-                    .refuse(action, format_args!("{program} is not executable"))
+                return Err(refuse(file, action, format_args!("{program} is not executable"))
                     .help(shell::command(["chmod", "+x", &path.to_string_lossy()])));
             }
         }
@@ -67,10 +64,10 @@ impl<'a> Update<'a> {
     /// Validates the actions of `host`, and returns them unless its agent has them already.
     pub(super) fn due(
         file: &DeploymentFile,
-        host: &'a MemberId,
+        host: &'a Host,
         agent: Daemon,
     ) -> Result<Option<Self>, Failure> {
-        let (actions, path) = (file.actions_of(host), agent.folder().join(FILE));
+        let (actions, path) = (&host.actions, agent.folder().join(FILE));
         // A relative path lets the directory move, but leads elsewhere if the agent's folder is behind a link.
         let directory = file::parent(&file.path);
         let is_below = agent.folder().join(HOME).canonicalize().is_ok_and(|it| it == directory);
@@ -86,10 +83,10 @@ impl<'a> Update<'a> {
             for action in actions {
                 let alone = tables(std::slice::from_ref(action), home);
                 config.adapter.insert(run::ADAPTER.to_owned(), alone);
-                Agent::check(&config).map_err(|why| file.refuse(action, chain(&why)))?;
+                Agent::check(&config).map_err(|why| refuse(file, action, chain(&why)))?;
             }
         }
-        Ok(Some(Self { host, agent, text }))
+        Ok(Some(Self { host: &host.name, agent, text }))
     }
 
     /// Replaces the file of the agent, which must be stopped.
@@ -102,13 +99,9 @@ impl<'a> Update<'a> {
 
 /// Returns the table `[adapter.run]`, whose commands run in `home`.
 fn tables(actions: &[Action], home: &Path) -> Value {
-    let table = |action: &Action| {
-        let mut settings = action.settings.clone();
-        let directory = settings.entry("directory").or_insert_with(|| "".into());
-        if let Value::String(path) = directory {
-            *path = home.join(&*path).to_string_lossy().into_owned();
-        }
-        (action.name.clone(), settings.into())
-    };
-    Table::from_iter(actions.iter().map(table)).into()
+    Table::from_iter(actions.iter().map(|action| action.in_directory(home))).into()
+}
+
+fn refuse(file: &DeploymentFile, action: &Action, why: impl std::fmt::Display) -> Failure {
+    file.refuse(action.line, format!("the action {}: {why}", action.name))
 }

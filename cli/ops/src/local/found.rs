@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
@@ -11,10 +10,10 @@ use quorate_attest::run;
 use quorate_proto::names::last;
 
 use super::actions;
-use super::file::DeploymentFile;
 use crate::background::{Daemon, check_free};
 use crate::deployment::system::Include;
-use crate::deployment::{self, Addresses, Deployment, HostPort, Member, Patience, Policy};
+use crate::deployment::{self, Deployment, HostPort, Member, Patience, Policy};
+use crate::description::DeploymentFile;
 use crate::failure::{Failure, LocalReason};
 use crate::session::{Context, LOCAL_FILE, LOCAL_STATE};
 
@@ -37,16 +36,12 @@ pub(super) fn found(
 
 /// Checks the ports of the coordinators that do not run. `daemons` begins with all coordinators.
 pub(super) fn check_ports(file: &DeploymentFile, daemons: &[Daemon]) -> Result<(), Failure> {
-    for (one, _) in addresses(file).iter().zip(daemons).filter(|(_, it)| it.process().is_none()) {
+    for (one, _) in file.coordinators().iter().zip(daemons).filter(|(_, it)| it.process().is_none())
+    {
         check_free(one.listen(one.client_port))?;
         check_free(one.listen(one.peer_port))?;
     }
     Ok(())
-}
-
-fn addresses(file: &DeploymentFile) -> Vec<Addresses> {
-    let loopback = [Ipv4Addr::LOCALHOST.to_string()];
-    deployment::addresses(&loopback, file.coordinators, file.port).unwrap_or_default()
 }
 
 fn describe(file: &DeploymentFile) -> Result<Deployment, IdError> {
@@ -63,17 +58,17 @@ fn describe(file: &DeploymentFile) -> Result<Deployment, IdError> {
             ..Include::default()
         }),
     };
-    let members = Vec::from_iter(file.hosts().map(host));
+    let members = Vec::from_iter(file.hosts.iter().map(|it| host(&it.name)));
     Ok(Deployment {
         network: file.network.clone(),
         cluster: run::HOSTS.parse()?,
         adapter: run::ADAPTER.parse()?,
         policy: Policy::real(members.len()),
         members,
-        coordinators: addresses(file),
+        coordinators: file.coordinators(),
         shared_hosts: Vec::new(),
-        faults: deployment::faults_default(file.coordinators),
-        operators: file.voters.clone(),
+        faults: deployment::faults_default(file.trial.map_or(0, |it| it.coordinators)),
+        operators: file.operators.iter().map(|it| it.name.to_string()).collect(),
         playbooks: Vec::new(),
         patience: Patience::REAL,
         raft: None,
@@ -90,16 +85,22 @@ pub(super) fn check_unchanged(
 ) -> Result<(), Failure> {
     let voters = first.operator.iter().map(|line| last(line.key.name().as_str()));
     let hosts = BTreeSet::from_iter(first.member.iter().map(|line| &line.member));
+    let named = || file.hosts.iter().map(|it| &it.name);
+    let port = file.trial.map_or(0, |it| it.port);
     // A host may be left out, because its owner may always stop it.
-    let left_out = hosts.iter().copied().filter(|_| file.hosts().all(|it| hosts.contains(it)));
+    let left_out = hosts.iter().copied().filter(|_| named().all(|it| hosts.contains(it)));
     let address = context.endpoints.iter().find(|it| it.id == 1);
     let address = address.and_then(|it| it.address.parse::<HostPort>().ok());
     let values = [
         ("network", file.network.to_string(), first.origin.network.to_string()),
-        ("voters", sorted(file.voters.iter()), sorted(voters)),
-        ("coordinators", file.coordinators.to_string(), first.coordinator.len().to_string()),
-        ("port", file.port.to_string(), address.map_or(file.port, |it| it.port).to_string()),
-        ("hosts", sorted(file.hosts().chain(left_out)), sorted(hosts.iter())),
+        ("voters", sorted(file.operators.iter().map(|it| &it.name)), sorted(voters)),
+        (
+            "coordinators",
+            file.coordinators().len().to_string(),
+            first.coordinator.len().to_string(),
+        ),
+        ("port", port.to_string(), address.map_or(port, |it| it.port).to_string()),
+        ("hosts", sorted(named().chain(left_out)), sorted(hosts.iter())),
     ];
     let Some((key, now, founded)) = values.iter().find(|(_, now, founded)| now != founded) else {
         return Ok(());

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::{run, shell};
 use quorate_ops::deployment::distinct;
+use quorate_ops::description::{FILE, Sketch, Trial};
 use quorate_ops::failure::Failure;
-use quorate_ops::local::DeploymentFile;
 use serde::Serialize;
 
 use super::InitArgs;
@@ -20,6 +20,7 @@ const ACTION_DEFAULT: (&str, &str) = ("hello", "./hello.sh");
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct FileView {
+    changed: bool,
     file: PathBuf,
     #[serde(flatten)]
     described: Described,
@@ -28,7 +29,10 @@ struct FileView {
 
 impl View for FileView {
     fn draw(&self, paper: &mut Paper) {
-        paper.line(format_args!("Wrote {}.", self.file.display()));
+        match self.changed {
+            true => paper.line(format_args!("Wrote {}.", self.file.display())),
+            false => paper.line(format_args!("{} says this already.", self.file.display())),
+        }
         self.described.draw(paper);
         paper.steps("Next", &self.next_steps);
     }
@@ -60,8 +64,10 @@ pub(super) fn run(args: &InitArgs, env: &Env) -> CommandResult {
             script.insert_str(0, "./");
         }
     }
-    let ports = (args.coordinators, args.port);
-    let file = DeploymentFile::create(directory, (&network, &voters), ports, &actions)?;
+    let trial = Trial { coordinators: args.coordinators, port: args.port };
+    let sketch = Sketch::of_trial(&network, &voters, trial, &actions);
+    let file = sketch.check(&directory.join(FILE))?;
+    let changed = sketch.create(&file.path)?;
 
     let enter = |directory: &PathBuf| shell::command(["cd", &directory.to_string_lossy()]);
     let mut next_steps = Vec::from_iter(args.dir.as_ref().map(enter));
@@ -70,5 +76,5 @@ pub(super) fn run(args: &InitArgs, env: &Env) -> CommandResult {
     next_steps
         .extend(missing.map(|it| format!("# Write the script {it}, and make it executable.")));
     next_steps.push("quorate up".to_owned());
-    env.succeed(&FileView { described: Described::of(&file), file: file.path, next_steps })
+    env.succeed(&FileView { changed, described: Described::of(&file), file: file.path, next_steps })
 }

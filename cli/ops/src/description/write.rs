@@ -1,0 +1,186 @@
+//! Writes a new file, and adds an operator's key to an existing one.
+
+use std::fmt::Write as _;
+use std::path::Path;
+
+use quorate_attest::id::NetworkName;
+use quorate_attest::key::VerifierKey;
+use quorate_member::profile::{array, quoted};
+use quorate_platform::file::{self, Replace};
+use toml::Table;
+use toml::de::DeTable;
+
+use super::render::single;
+use super::{DeploymentFile, Trial};
+use crate::deployment::NamedMember;
+use crate::failure::Failure;
+use crate::files;
+use crate::join::RequestLine;
+
+/// The text of a new file, table by table.
+#[derive(Debug, Clone)]
+pub struct Sketch(String);
+
+impl Sketch {
+    /// Begins the file of a deployment on real hosts.
+    pub fn new(network: &NetworkName) -> Self {
+        Self(format!(
+            "# `sudo quorate up` makes a host match this file, and `quorate apply` the charter.\n\
+             # It has no secrets. An operator, host, cluster or member that it lacks is removed.\n\
+             network = {}\n",
+            quoted(network.as_str())
+        ))
+    }
+
+    /// Describes a trial with one host. `actions` are pairs of a name and a program.
+    pub fn of_trial(
+        network: &NetworkName,
+        voters: &[String],
+        Trial { coordinators, port }: Trial,
+        actions: &[(String, String)],
+    ) -> Self {
+        let mut text = format!(
+            "# `quorate up` makes this machine match this file. Its first run fixes all but the actions.\n\
+             network = {}\n\
+             # More than half of them decide.\n\
+             voters = {}\n\
+             coordinators = {coordinators}\n\
+             # Each coordinator takes two ports of 127.0.0.1, from this one on.\n\
+             port = {port}\n\n\
+             # `quorate run NAME KEY=VALUE` runs the command in this directory, with QUORATE_PARAM_KEY set.\n\
+             # An action may also have the commands `check` and `verify`, and patterns for its `values`.\n",
+            quoted(network.as_str()),
+            array(voters),
+        );
+        for (name, program) in actions {
+            // Writing to a String cannot fail.
+            let _ = writeln!(text, "[host.local.action.{name}]\ncommand = {}", array([program]));
+        }
+        Self(text)
+    }
+
+    /// Appends the table at `key`, such as `["host", "n1"]`.
+    pub fn add(&mut self, key: &[&str], table: Table) {
+        let nested = key.iter().rev().fold(table, |inner, name| single(name, inner));
+        let _ = write!(self.0, "\n{nested}");
+    }
+
+    /// Appends a comment.
+    pub fn note(&mut self, lines: &str) {
+        self.0.push('\n');
+        self.0.extend(lines.lines().map(|line| format!("# {line}\n")));
+    }
+
+    /// Returns the value of a cluster's `members`. A table is written in the order of its names, so
+    /// another order needs a list.
+    pub fn members(members: &[NamedMember]) -> toml::Value {
+        let address = |it: &NamedMember| it.url.clone().or_else(|| it.address.clone());
+        let is_sorted = members.is_sorted_by_key(|it| it.name.as_str());
+        if is_sorted && members.iter().all(|it| it.address.is_some()) {
+            let entries =
+                members.iter().filter_map(|it| Some((it.name.to_string(), address(it)?.into())));
+            return Table::from_iter(entries).into();
+        }
+        let entry = |it: &NamedMember| match address(it) {
+            Some(address) => format!("{}={address}", it.name),
+            None => it.name.to_string(),
+        };
+        Vec::from_iter(members.iter().map(entry)).into()
+    }
+
+    /// Returns its text.
+    pub fn text(&self) -> &str {
+        &self.0
+    }
+
+    /// Checks it as the file at `path`. Its lines are nobody's yet, so a failure names none.
+    ///
+    /// # Errors
+    /// It would be invalid.
+    pub fn check(&self, path: &Path) -> Result<DeploymentFile, Failure> {
+        DeploymentFile::parse(&self.0, path).map_err(|failure| {
+            let why = failure.metadata.get("cause").unwrap_or(&failure.message);
+            Failure::usage(why).help("nothing was written; correct that option")
+        })
+    }
+
+    /// Returns whether the file at `path` says the same, apart from the operators' keys and requests.
+    pub fn is_like(&self, path: &Path) -> bool {
+        let read = |text: &str| {
+            let mut table = text.parse::<Table>().ok()?;
+            let operators = table.get_mut("operator").and_then(toml::Value::as_table_mut);
+            for own in operators.into_iter().flatten().filter_map(|(_, it)| it.as_table_mut()) {
+                own.retain(|key, _| key != "key" && key != "request");
+            }
+            Some(table)
+        };
+        files::read_edited(path).is_ok_and(|text| read(&text) == read(&self.0))
+    }
+
+    /// Creates the file at `path`, unless it says the same already. Returns whether it was created.
+    ///
+    /// # Errors
+    /// The file would be invalid, or another one is there.
+    pub fn create(&self, path: &Path) -> Result<bool, Failure> {
+        self.check(path)?;
+        if self.is_like(path) {
+            return Ok(false);
+        }
+        if path.exists() {
+            return Err(Failure::exists(path, "already exists and is left unchanged")
+                .help("edit it, and run `quorate up`"));
+        }
+        let directory = file::parent(path);
+        std::fs::create_dir_all(directory).map_err(|error| Failure::file(directory, error))?;
+        files::create(path, self.0.as_bytes()).map(|()| true)
+    }
+}
+
+impl DeploymentFile {
+    /// Writes the `key` and the `request` of the operator `name` into the file, and keeps all its other
+    /// text. Returns the changed file.
+    ///
+    /// # Errors
+    /// The file cannot be written, or the operator has no table header of its own.
+    pub fn with_operator(
+        &self,
+        name: &str,
+        key: &VerifierKey,
+        request: &RequestLine,
+    ) -> Result<Self, Failure> {
+        let failed = |error| Failure::file(&self.path, error);
+        let path = self.path.canonicalize().map_err(failed)?;
+        // Several operators may share a working directory.
+        let _lock = std::fs::File::open(file::parent(&path)).inspect(|folder| drop(folder.lock()));
+        let values = [("request", quoted(&request.to_string())), ("key", quoted(&key.to_string()))];
+        let set = |text: String, (field, value): &(&str, String)| set(text, name, field, value);
+        let text = values.iter().try_fold(files::read_edited(&path)?, set);
+        let changed = text.and_then(|text| Some((Self::parse(&text, &self.path).ok()?, text)));
+        let has_key = |file: &Self| file.operators.iter().any(|it| it.key.as_ref() == Some(key));
+        let (file, text) = changed.filter(|(file, _)| has_key(file)).ok_or_else(|| {
+            self.lines
+                .refuse(&["operator", name], format!("cannot add the key of {name} here"))
+                .help(format!("give {name} a table that begins with the line [operator.{name}]"))
+        })?;
+        file::replace(&path, text.as_bytes(), Replace::DURABLE).map_err(failed)?;
+        Ok(file)
+    }
+}
+
+/// Replaces the value of an operator's `field`, or adds it below the table's header.
+fn set(mut text: String, name: &str, field: &str, value: &str) -> Option<String> {
+    let (header, old) = {
+        let document = DeTable::parse(&text).ok()?;
+        let operators = document.get_ref().get("operator")?.get_ref().as_table()?;
+        let (header, table) = operators.get_key_value(name)?;
+        (header.span().end, table.get_ref().get(field).map(toml::Spanned::span))
+    };
+    match old {
+        Some(span) => text.replace_range(span, value),
+        None => {
+            let end = text.get(header..)?.find('\n').map_or(text.len(), |at| header + at);
+            text.insert_str(end, &format!("\n{field} = {value}"));
+        }
+    }
+    Some(text)
+}
