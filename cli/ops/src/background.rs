@@ -3,7 +3,7 @@
 //! A daemon is found by its command line and by the files that it holds open. A recorded process id
 //! could name another process after a reboot, and must never decide who gets a signal.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, Seek as _, SeekFrom};
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::ffi::OsStrExt as _;
@@ -17,9 +17,12 @@ use quorate_platform::identity::Role;
 use quorate_platform::proc::{self, Stat};
 use quorate_platform::wait::Wait;
 use quorate_platform::{file, pace};
+use quorate_proto::names::last;
+use quorate_proto::pb::v1::GetStatusRequest;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::failure::{Failure, LocalReason};
+use crate::session::Session;
 
 /// The time that a daemon gets to finish its work after SIGTERM.
 const STOPS_WITHIN: Duration = Duration::from_secs(60);
@@ -33,6 +36,47 @@ pub(crate) const POLL: Duration = Duration::from_millis(50);
 pub fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
     let log = File::options().create(true).append(true).mode(0o600).open(log)?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0).spawn()
+}
+
+/// Returns this program, under a name that needs no right to the directories above it.
+pub(crate) fn own_program() -> Command {
+    let mut command = Command::new("/proc/self/exe");
+    command.arg0("quorate");
+    command
+}
+
+/// Waits until no other command works on `directory`, and keeps others out while the file is open.
+pub(crate) async fn lock(directory: &Path) -> Result<File, Failure> {
+    let file = File::open(directory).map_err(|error| Failure::file(directory, error))?;
+    loop {
+        match file.try_lock() {
+            Ok(()) => return Ok(file),
+            Err(TryLockError::WouldBlock) => tokio::time::sleep(POLL).await,
+            Err(TryLockError::Error(error)) => return Err(Failure::file(directory, error)),
+        }
+    }
+}
+
+/// Waits while `agent` runs and a decision that is not stuck awaits its report. A stop would end its action.
+pub(crate) async fn await_idle(
+    session: &Session,
+    agent: &str,
+    is_running: &dyn Fn() -> bool,
+    say: &dyn Fn(&str),
+) {
+    let mut has_said = false;
+    while is_running() {
+        let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
+        let Ok(status) = session.client.get_status(request).await else { return };
+        let actions = status.clusters.iter().filter_map(|it| it.action.as_ref());
+        if actions.filter(|it| !it.stuck).flat_map(|it| &it.awaited).all(|it| last(it) != agent) {
+            return;
+        }
+        if !std::mem::replace(&mut has_said, true) {
+            say(&format!("waiting until agent-{agent} has ended its action; see `quorate status`"));
+        }
+        tokio::time::sleep(POLL * 4).await;
+    }
 }
 
 /// Checks that a daemon could listen at `address`.
@@ -160,10 +204,14 @@ impl Started {
     fn last_error(&self) -> Option<serde_json::Value> {
         let mut log = File::open(self.daemon.log()).ok()?;
         log.seek(SeekFrom::Start(self.log_offset)).ok()?;
-        let written = file::read_from(log, file::SYSTEM_BYTES_MAX).ok()?;
-        written.rsplit(|byte| *byte == b'\n').find_map(|line| {
-            let event: serde_json::Value = serde_json::from_slice(line).ok()?;
-            event.get("error").filter(|error| error.is_object()).cloned()
-        })
+        last_error(&file::read_from(log, file::SYSTEM_BYTES_MAX).ok()?)
     }
+}
+
+/// Returns the last failure in a daemon's `output`.
+pub(crate) fn last_error(output: &[u8]) -> Option<serde_json::Value> {
+    output.rsplit(|byte| *byte == b'\n').chain([output]).find_map(|line| {
+        let event: serde_json::Value = serde_json::from_slice(line).ok()?;
+        event.get("error").filter(|error| error.is_object()).cloned()
+    })
 }

@@ -20,6 +20,7 @@ pub mod declare_dead;
 pub mod deployment;
 pub mod description;
 pub mod doctor;
+pub mod door;
 pub mod draft;
 pub mod evidence;
 pub mod failure;

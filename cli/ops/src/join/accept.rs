@@ -2,7 +2,9 @@
 //!
 //! A role's main configuration file appears last, so an interrupted run can be repeated. A daemon's
 //! key gets an empty store only while its `.unused` marker exists, which creating the store removes.
+//! The marker returns only while the main file has its unfinished name, because no daemon has run then.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
@@ -25,12 +27,15 @@ use super::grant::{Grant, Part};
 use super::keys::key_name;
 use super::party_folder::OwnAuthority;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::{files, tls};
+use crate::{clock, files, tls};
 
 /// The name of the main configuration file until the folder is complete.
-const UNFINISHED: &str = ".unfinished.toml";
+pub(crate) const UNFINISHED: &str = ".unfinished.toml";
 
-/// The result of [`Offer::accept`](super::Offer::accept).
+/// The text of each file of each role's folder, by its path there.
+pub type Settings = BTreeMap<Role, BTreeMap<String, String>>;
+
+/// The result of [`Newcomer::accept`](super::Newcomer::accept).
 #[derive(Debug)]
 pub struct Accepted {
     /// The pinned charter.
@@ -57,16 +62,25 @@ pub(super) fn complete(
     directory: &Path,
     grant: &Grant,
     charter: &Charter,
+    settings: &Settings,
     authority: Option<&OwnAuthority>,
 ) -> Result<Accepted, Failure> {
     let folders = Folder::all(directory, grant, charter)?;
     // Two runs may have waited for the same grant. The second then finds complete folders.
-    let _lock = fs::File::open(directory).inspect(|folder| drop(folder.lock()));
+    let first = folders.first().map_or(directory, |folder| folder.path.as_path());
+    let _lock = fs::File::open(first).inspect(|folder| drop(folder.lock()));
     let mut accepted = Accepted { charter: charter.id(), roles: Vec::new(), warnings: Vec::new() };
     for folder in folders {
         let config = folder.path.join(folder.main);
         if !folder.is_complete() {
-            folder.complete(grant, charter, authority)?;
+            let files = settings.get(&folder.identity.role()).filter(|files| {
+                files.contains_key(folder.main) && files.keys().all(|name| is_configuration(name))
+            });
+            let files = files.ok_or_else(|| damaged("its files are not a configuration"))?;
+            folder.complete(grant, charter, files, authority)?;
+        } else if folder.part.certificate.is_some() && !folder.path.join(tls::CERTIFICATE).exists()
+        {
+            folder.certify(grant, charter, authority)?;
         }
         let is_certified = folder.path.join(tls::CERTIFICATE).exists();
         if is_certified {
@@ -147,9 +161,6 @@ impl<'a> Folder<'a> {
             Failure::unverified(format!("the grant is for another key than {}", key_path.display()))
                 .help("use the grant that answers this host's latest request")
         })?;
-        if !part.files.contains_key(main) || !part.files.keys().all(|name| is_configuration(name)) {
-            return Err(damaged("its files are not a configuration"));
-        }
         let identity = Identity::new(charter.origin.network.clone(), role, id_of(&key));
         let identity = identity.map_err(|error| damaged(&chain(&error)))?;
         Ok(Self { path, part, identity, key, main })
@@ -159,15 +170,22 @@ impl<'a> Folder<'a> {
         &self,
         grant: &Grant,
         charter: &Charter,
+        files: &BTreeMap<String, String>,
         authority: Option<&OwnAuthority>,
     ) -> Result<(), Failure> {
         let role = self.identity.role();
         let key_path = self.path.join(key_name(role));
         let (data, unfinished) = (self.path.join("data"), self.path.join(UNFINISHED));
-        let is_unused = key_file::unused_path(&key_path).exists();
-        // An interrupted run may have created the store already.
-        if role != Role::Operator && !is_unused && !has_files(&data) {
-            return Err(used(&key_path));
+        if role != Role::Operator && !key_file::unused_path(&key_path).exists() {
+            if !unfinished.exists() {
+                return Err(used(&key_path));
+            }
+            // An interrupted run may have left half a store.
+            if has_files(&data) {
+                let aside = data.with_extension(format!("unfinished-{}", clock::now_ms()));
+                fs::rename(&data, aside).map_err(|error| Failure::file(&data, error))?;
+            }
+            key_file::mark_unused(&key_path)?;
         }
         self.certify(grant, charter, authority)?;
         self.part.member_certificate.as_ref().map_or(Ok(()), |it| it.install(&self.path))?;
@@ -176,18 +194,14 @@ impl<'a> Folder<'a> {
         if charter.agent(self.key.name()).is_some_and(|line| charter.is_watched(&line.cluster)) {
             write(&self.path.join(HostMode::Watching.as_str()), "", Replace::DURABLE)?;
         }
-        for (name, text) in &self.part.files {
+        for (name, text) in files {
             let path = if name == self.main { unfinished.clone() } else { self.path.join(name) };
             write(&path, text, Replace::PRIVATE)?;
         }
         match role {
-            Role::Coordinator if is_unused => create_store(&unfinished)?,
-            Role::Agent if is_unused => self.create_journal(&key_path, &data, charter)?,
-            Role::Coordinator
-            | Role::Agent
-            | Role::Operator
-            | Role::Reader
-            | Role::Alertmanager => {}
+            Role::Coordinator => create_store(&unfinished)?,
+            Role::Agent => self.create_journal(&key_path, &data, charter)?,
+            Role::Operator | Role::Reader | Role::Alertmanager => {}
         }
         let main = self.path.join(self.main);
         Failpoint::FileToRename.reach();
@@ -233,10 +247,12 @@ impl<'a> Folder<'a> {
 }
 
 /// Returns whether `name` is `NAME.toml`, `playbooks/NAME.toml` or the member's setup script.
-fn is_configuration(name: &str) -> bool {
+pub(crate) fn is_configuration(name: &str) -> bool {
     let file = Path::new(name.strip_prefix("playbooks/").unwrap_or(name));
     let parts: Vec<_> = file.components().collect();
-    let is_known = name.ends_with(".toml") || name == crate::deployment::system::SETUP_FILE;
+    let is_known = name.ends_with(".toml")
+        || name == "playbooks/.keep"
+        || name == crate::deployment::system::SETUP_FILE;
     matches!(parts.as_slice(), [Component::Normal(_)]) && is_known
 }
 
@@ -255,7 +271,7 @@ fn check(role: Role, config: &Path) -> Vec<String> {
         .unwrap_or_else(|error| vec![format!("the {role} would not start: {}", chain(&*error))])
 }
 
-fn has_files(directory: &Path) -> bool {
+pub(crate) fn has_files(directory: &Path) -> bool {
     let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
     entries.any(|entry| entry.file_name() != "lost+found")
 }
@@ -267,13 +283,13 @@ fn write(path: &Path, text: &str, options: Replace) -> Result<(), Failure> {
         .map_err(|error| Failure::file(path, error))
 }
 
-fn used(key: &Path) -> Failure {
+pub(super) fn used(key: &Path) -> Failure {
     let message = format!(
         "{}: this key may have signed before, so it gets no empty store: it could sign twice",
         key.display()
     );
     Failure::local(LocalReason::WouldEquivocate, message)
-        .help("join with a new key: `quorate join request --help`")
+        .help("`quorate up --replace` sets its folder aside, and joins with a new key")
 }
 
 pub(super) fn damaged(why: &str) -> Failure {

@@ -9,8 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate_attest::id::{Digest, NetworkName};
-use quorate_platform::identity::Role;
+use quorate_platform::identity::{Identity, Role};
 use quorate_platform::tls::{CheckedServer, coordinator_server_name};
 use quorate_platform::{blocking, key_file, pace};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
@@ -20,10 +21,31 @@ use rustls::{ClientConfig, ClientConnection, Error};
 use zeroize::Zeroizing;
 
 use super::keys::key_name;
+use crate::deployment::HostPort;
+use crate::door;
 use crate::failure::{Failure, chain};
 use crate::session::Session;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
+
+/// Asks each of `coordinators` for the letter of `ticket`. They vouch for nothing, so any may answer.
+pub(super) async fn grants(
+    coordinators: &[HostPort],
+    network: &NetworkName,
+    ticket: &Digest,
+) -> Vec<Vec<u8>> {
+    let ask = async |address: &HostPort| {
+        let config = door::unauthenticated(b"h2").ok()?;
+        // The file does not have the coordinators' ids.
+        let stream = door::connect(address, Arc::clone(&config)).await.ok()?;
+        let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+        let id = Identity::of_certificate(certificate).ok()?.node_id()?;
+        let transport = Transport::Tls { config, network: network.clone() };
+        let client = client(&[Endpoint { id, address: address.to_string() }], &transport).ok()?;
+        client.fetch_grant(id, ticket.as_bytes().to_vec()).await.ok()?
+    };
+    join_all(coordinators.iter().map(ask)).await.into_iter().flatten().collect()
+}
 
 /// Derives the secret that fetches a grant from the agent's key in `directory`.
 pub(crate) fn ticket(directory: &Path) -> Result<Vec<u8>, Failure> {

@@ -13,6 +13,7 @@ use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
 
+use super::accept::{has_files, used};
 use super::party_folder::{OwnAuthority, record_party};
 use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request};
 use crate::failure::Failure;
@@ -39,7 +40,7 @@ pub struct Roles {
 }
 
 /// Returns the file name of a role's signing key.
-pub(super) const fn key_name(role: Role) -> &'static str {
+pub(crate) const fn key_name(role: Role) -> &'static str {
     match role {
         Role::Coordinator => "cosign.pem",
         Role::Agent => "vote.pem",
@@ -77,7 +78,10 @@ pub fn request(
         );
     }
     let moved = make_room(&folders, roles.move_aside)?;
-    let made = generate(directory, network, roles).and_then(|request| {
+    let made = ensure(directory, network, roles).and_then(|request| {
+        for (party, folder) in roles.party.iter().cycle().zip(&folders) {
+            record_party(folder, party)?;
+        }
         let note = sign(directory, &request)?;
         file::replace(out, &note, Replace::DURABLE).map_err(|error| Failure::file(out, error))?;
         Ok((request, moved))
@@ -147,15 +151,22 @@ pub(super) fn is_in_use(folder: &Path) -> bool {
     entries.map(|entry| entry.path()).any(|path| path.is_file() && is_locked(&path))
 }
 
-fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Request, Failure> {
+/// Generates the keys that `roles` lack in `directory`, and returns the request for them all.
+pub(super) fn ensure(
+    directory: &Path,
+    network: &NetworkName,
+    roles: &Roles,
+) -> Result<Request, Failure> {
     fs::create_dir_all(directory).map_err(|error| Failure::file(directory, error))?;
     let keys = |role: Role, id: &str| {
         let identity = Identity::new(network.clone(), role, id)
             .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
         let ssh_key = roles.ssh_key.as_deref().filter(|_| role == Role::Operator);
         let folder = directory.join(role.as_str());
-        let keys = generate_keys(&folder, &identity, ssh_key)?;
-        roles.party.iter().try_for_each(|party| record_party(&folder, party)).map(|()| keys)
+        if !folder.join(key_name(role)).exists() {
+            generate(&folder, &identity, ssh_key)?;
+        }
+        keys_in(&folder, &identity)
     };
     let mut request = Request {
         network: network.clone(),
@@ -184,7 +195,7 @@ fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Re
 }
 
 /// Signs `request` with each of its keys, and returns the note.
-fn sign(directory: &Path, request: &Request) -> Result<Vec<u8>, Failure> {
+pub(super) fn sign(directory: &Path, request: &Request) -> Result<Vec<u8>, Failure> {
     request.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
     let mut lines = Vec::new();
     for (role, keys) in request.keys() {
@@ -199,27 +210,45 @@ fn sign(directory: &Path, request: &Request) -> Result<Vec<u8>, Failure> {
     Ok(Signed::new(request.clone(), lines).to_bytes())
 }
 
-fn generate_keys(
-    folder: &Path,
-    identity: &Identity,
-    ssh_key: Option<&Path>,
-) -> Result<Keys, Failure> {
-    fs::create_dir_all(folder).map_err(|error| Failure::file(folder, error))?;
-    let (path, name) = (folder.join(key_name(identity.role())), identity.key_name());
-    let signing = match ssh_key {
-        Some(source) => files::ssh_key::import(source, name, &path)?,
+/// Creates `folder` with new keys. It appears whole, and replaces nothing.
+fn generate(folder: &Path, identity: &Identity, ssh_key: Option<&Path>) -> Result<(), Failure> {
+    if has_files(folder) {
+        return Err(Failure::exists(folder, "has files but no key, and is left unchanged")
+            .help("put its key back, or move it aside"));
+    }
+    // An earlier attempt's keys are known nowhere.
+    let new = folder.with_extension("unfinished");
+    drop(fs::remove_dir_all(&new));
+    key_file::create_directory(&new)?;
+    let (path, name) = (new.join(key_name(identity.role())), identity.key_name());
+    match ssh_key {
+        Some(source) => drop(files::ssh_key::import(source, name, &path)?),
         None if identity.role() == Role::Operator => {
-            files::generate_key(&path, name, KeyType::Note)?
+            files::generate_key(&path, name, KeyType::Note)?;
         }
         // A daemon's `.vkey` is written when the charter has named the key.
         None => {
-            let secret = files::new_secret()?;
-            key_file::create_secret(&path, secret.to_pem().as_bytes())?;
+            key_file::create_secret(&path, files::new_secret()?.to_pem().as_bytes())?;
             key_file::mark_unused(&path)?;
-            VerifierKey::new(name, KeyType::Note, secret.public())
         }
+    }
+    tls::request(&new, Some(identity), &[], false)?;
+    fs::rename(&new, folder)
+        .and_then(|()| file::sync_directory(file::parent(folder)))
+        .map_err(|error| Failure::file(folder, error))
+}
+
+/// Returns the public keys in `folder`, under the name of `identity`.
+fn keys_in(folder: &Path, identity: &Identity) -> Result<Keys, Failure> {
+    let path = folder.join(key_name(identity.role()));
+    let signing = if identity.role() == Role::Operator {
+        files::read_public(&path)?
+    } else if key_file::unused_path(&path).exists() {
+        VerifierKey::new(identity.key_name(), KeyType::Note, key_file::load(&path)?.public())
+    } else {
+        return Err(used(&path));
     };
-    Ok(Keys::new(signing, tls::request(folder, Some(identity), &[], false)?.pem()))
+    Ok(Keys::new(signing, tls::prepare_request(folder, Some(identity), &[], false)?.pem()))
 }
 
 #[cfg(test)]

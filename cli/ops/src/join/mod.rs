@@ -10,7 +10,7 @@
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
 //! operator has signed (`signed_grant`), and whose commands the charter pins (`pinned`).
 
-mod accept;
+pub(crate) mod accept;
 mod cluster;
 mod draft;
 pub(crate) mod fetch;
@@ -20,6 +20,7 @@ pub(crate) mod launch;
 mod legacy;
 mod line;
 pub mod materials;
+mod newcomer;
 mod offer;
 mod own_settings;
 mod party_folder;
@@ -27,16 +28,19 @@ pub(crate) mod pinned;
 mod remote;
 mod request;
 pub(crate) mod signed_grant;
+mod trust;
 
-pub use accept::{Accepted, Joined, create_store};
+pub use accept::{Accepted, Joined, Settings, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
-pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
+pub(crate) use keys::{is_other_file, key_name};
 pub use line::{NamedHost, RequestLine};
+pub use newcomer::{Admission, Newcomer};
 pub use offer::Offer;
 pub(crate) use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};
 pub use signed_grant::may_grant;
+pub use trust::Trust;

@@ -172,7 +172,10 @@ impl<'a> Offer<'a> {
     /// Completes the folders. If it [`Offer::needs_consent`], the caller must have that to [`Offer::digest`].
     pub fn accept(&self) -> Result<Accepted, Failure> {
         let charter = &self.charter.statement;
-        let mut accepted = complete(self.directory, &self.grant, charter, self.authority.as_ref())?;
+        let parts = self.grant.roles.iter();
+        let settings = parts.filter_map(|it| Some((it.role.parse().ok()?, it.files.clone())));
+        let (settings, authority) = (settings.collect(), self.authority.as_ref());
+        let mut accepted = complete(self.directory, &self.grant, charter, &settings, authority)?;
         accepted.warnings.extend(self.enrolment());
         Ok(accepted)
     }

@@ -11,8 +11,11 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Domain, KeyName, NetworkName};
+use quorate_attest::key::VerifierKey;
 
+use super::draft::listed;
 use super::materials::{AUTHORITY_FOLDER, AUTHORITY_KEY};
+use super::request::Request;
 use crate::failure::Failure;
 use crate::files;
 use crate::tls::{self, Authority};
@@ -55,6 +58,27 @@ impl OwnAuthority {
     pub(super) fn find(directory: &Path, network: &NetworkName) -> Result<Option<Self>, Failure> {
         let folder = directory.join(AUTHORITY_FOLDER);
         folder.exists().then(|| Self::open(&folder, network)).transpose()
+    }
+
+    /// Opens the authority in `directory` if `charter` pins authorities. It must be the pinned one.
+    pub(super) fn pinned(
+        directory: &Path,
+        charter: &Charter,
+        request: &Request,
+    ) -> Result<Option<Self>, Failure> {
+        let own = tls::has_pins(charter).then(|| Self::find(directory, &charter.origin.network));
+        let Some(own) = own.transpose()?.flatten() else { return Ok(None) };
+        let keys =
+            request.keys().filter_map(|(role, it)| listed(charter, role, it.signing.public()));
+        let mut names = keys.map(VerifierKey::name);
+        match names.find(|name| !tls::may_issue(charter, &own.certificate, name)) {
+            None => Ok(Some(own)),
+            Some(name) => Err(Failure::unverified(format!(
+                "the grant's charter pins another TLS authority for {name} than the one in {}",
+                directory.display()
+            ))
+            .help("ask for a charter that was drafted from your request, and for its grant")),
+        }
     }
 
     fn open(folder: &Path, network: &NetworkName) -> Result<Self, Failure> {

@@ -99,7 +99,7 @@ pub(super) fn signer(grant: &Grant, charter: &Signed<Charter>) -> Result<KeyName
 }
 
 /// Returns the operator who has signed `grant`, and the fingerprint of the request that it answers.
-fn approval(grant: &Grant, charter: &Charter) -> Result<(KeyName, Digest), String> {
+pub(super) fn approval(grant: &Grant, charter: &Charter) -> Result<(KeyName, Digest), String> {
     let note = grant.approval.as_deref().ok_or("it is not signed")?;
     let approval = Signed::<Approval>::parse(note.as_bytes()).map_err(|why| chain(&why))?;
     let signers = approval.verify_strict(Signatures::Verify, |line| {

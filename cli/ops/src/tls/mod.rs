@@ -26,6 +26,7 @@ pub use self::authority::{authority, create_authority, issue};
 pub use self::install::{install, trust};
 pub(crate) use self::pins::{authority_certificate, certificate_pem, may_issue, pinned};
 pub use self::pins::{has_pins, key_digests};
+pub(crate) use self::request::prepare as prepare_request;
 pub use self::request::{parse_request, request};
 use crate::failure::{Failure, LocalReason, chain};
 

@@ -41,7 +41,7 @@ pub fn parse_request(pem: &str) -> Result<Request, Failure> {
 }
 
 /// Creates the request of [`request`] without writing it.
-pub(super) fn prepare(
+pub(crate) fn prepare(
     directory: &Path,
     identity: Option<&Identity>,
     hosts: &[String],
