@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         upgrade deployment background door join description local proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment background door join description membership local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (

@@ -24,8 +24,9 @@ use toml::Table;
 
 pub use self::cluster::Guarded;
 use self::lines::Lines;
+pub(crate) use self::render::{FIXED, single};
 pub use self::render::{Files, Surroundings, client_config, own_settings};
-pub use self::write::Sketch;
+pub use self::write::{Place, Sketch};
 use crate::deployment::{self, Addresses, HostPort};
 use crate::failure::Failure;
 use crate::files;
@@ -227,6 +228,14 @@ impl DeploymentFile {
     /// Returns the line of a key such as `["host", "n1", "party"]`, or else that of its table.
     pub fn line(&self, key: &[&str]) -> usize {
         self.lines.of(key)
+    }
+
+    /// Returns `failure` at the line of the host, operator or cluster that it speaks of.
+    pub(crate) fn blame(&self, failure: &Failure) -> Failure {
+        let mut blamed =
+            self.lines.blame(&[&["host"], &["operator"], &["cluster"]], &failure.message);
+        blamed.help.clone_from(&failure.help);
+        blamed
     }
 
     /// Returns the failure for a daemon's complaint about the settings of `host`, at the line of the key

@@ -31,6 +31,7 @@ pub mod incarnation;
 pub mod join;
 pub mod local;
 pub mod mailbox;
+pub mod membership;
 pub mod permit;
 pub mod proposal;
 pub mod session;

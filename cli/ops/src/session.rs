@@ -157,10 +157,15 @@ fn file_of(options: &Options) -> Option<(PathBuf, bool)> {
     if let Some(path) = &options.client_config {
         return Some((path.clone(), true));
     }
+    default_config().map(|path| (path, false))
+}
+
+/// Returns the path of the client's file that counts unless another is chosen.
+pub(crate) fn default_config() -> Option<PathBuf> {
     let home = std::env::var_os("XDG_CONFIG_HOME")
         .map(PathBuf::from)
         .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config")))?;
-    Some((home.join("quorate").join(CLIENT_CONFIG), false))
+    Some(home.join("quorate").join(CLIENT_CONFIG))
 }
 
 /// Returns the client's file that `quorate up` has written in the working directory. It comes before

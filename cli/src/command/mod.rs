@@ -2,6 +2,7 @@
 
 mod action;
 mod agent;
+mod apply;
 mod automation;
 mod backup;
 mod ban;
@@ -67,6 +68,8 @@ pub(crate) enum Command {
     Init(init::InitArgs),
     /// Found and start the deployment of quorate.toml on this machine; safe to repeat
     Up(up::UpArgs),
+    /// Sign the difference between quorate.toml and the charter; safe to repeat
+    Apply(apply::ApplyArgs),
     /// Stop the daemons that `up` has started, and keep their keys and log
     Down(up::DownArgs),
     /// Arm or start a guarded cluster, or test a system's disaster recovery
@@ -234,6 +237,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
         Command::Up(args) => block_on(up::up(args, &env)),
+        Command::Apply(args) => block_on(Box::pin(apply::run(args, &env))),
         Command::Down(args) => block_on(up::down(args, &env)),
         Command::System(verb) => system::run(verb, &env),
         Command::Join(verb) => join::run(verb, &env),

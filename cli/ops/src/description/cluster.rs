@@ -59,7 +59,7 @@ pub struct Guarded {
     /// The first port that its agents take by default.
     pub(super) agent_port: Option<u16>,
     pub(crate) options: ClusterOptions,
-    named: Vec<NamedMember>,
+    pub(crate) named: Vec<NamedMember>,
     /// Its keys among [`KEYS`].
     table: Table,
 }

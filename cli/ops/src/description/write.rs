@@ -3,16 +3,16 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use quorate_attest::id::NetworkName;
+use quorate_attest::id::{Domain, NetworkName};
 use quorate_attest::key::VerifierKey;
 use quorate_member::profile::{array, quoted};
 use quorate_platform::file::{self, Replace};
-use toml::Table;
 use toml::de::DeTable;
+use toml::{Table, Value};
 
 use super::render::single;
 use super::{DeploymentFile, Trial};
-use crate::deployment::NamedMember;
+use crate::deployment::{NamedMember, PORT_DEFAULT, is_loopback};
 use crate::failure::Failure;
 use crate::files;
 use crate::join::RequestLine;
@@ -20,6 +20,21 @@ use crate::join::RequestLine;
 /// The text of a new file, table by table.
 #[derive(Debug, Clone)]
 pub struct Sketch(String);
+
+/// A host of a new file.
+#[derive(Debug, Clone, Default)]
+#[allow(missing_docs, reason = "each field is the key of its name")]
+pub struct Place {
+    pub name: String,
+    pub address: String,
+    pub coordinator: Option<u16>,
+    pub coordinator_id: Option<u64>,
+    pub member: Option<String>,
+    pub agent_port: Option<u16>,
+    pub party: Option<Domain>,
+    pub agent: Table,
+    pub coordinator_settings: Table,
+}
 
 impl Sketch {
     /// Begins the file of a deployment on real hosts.
@@ -65,6 +80,30 @@ impl Sketch {
         let _ = write!(self.0, "\n{nested}");
     }
 
+    /// Appends the table of a host, without the keys that have their default values.
+    pub fn add_host(&mut self, host: &Place) {
+        let is_usual =
+            host.coordinator.is_none_or(|port| port == PORT_DEFAULT) && !is_loopback(&host.address);
+        let port = |port: u16| {
+            if port == PORT_DEFAULT { Value::from(true) } else { i64::from(port).into() }
+        };
+        let agent_port = host.agent_port.filter(|port| !is_usual || *port != PORT_DEFAULT + 2);
+        let own =
+            |settings: &Table| Some(settings.clone()).filter(|it| !it.is_empty()).map(Value::from);
+        let keys: [(&str, Option<Value>); _] = [
+            ("address", Some(host.address.as_str().into())),
+            ("coordinator", host.coordinator.map(port)),
+            ("coordinator_id", host.coordinator_id.map(|id| id.cast_signed().into())),
+            ("member", host.member.as_deref().map(Value::from)),
+            ("agent_port", agent_port.map(|port| i64::from(port).into())),
+            ("party", host.party.as_ref().map(|party| party.as_str().into())),
+            ("agent", own(&host.agent)),
+            ("coordinator_settings", own(&host.coordinator_settings)),
+        ];
+        let table = keys.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
+        self.add(&["host", &host.name], table.collect());
+    }
+
     /// Appends a comment.
     pub fn note(&mut self, lines: &str) {
         self.0.push('\n');
@@ -73,7 +112,7 @@ impl Sketch {
 
     /// Returns the value of a cluster's `members`. A table is written in the order of its names, so
     /// another order needs a list.
-    pub fn members(members: &[NamedMember]) -> toml::Value {
+    pub fn members(members: &[NamedMember]) -> Value {
         let address = |it: &NamedMember| it.url.clone().or_else(|| it.address.clone());
         let is_sorted = members.is_sorted_by_key(|it| it.name.as_str());
         if is_sorted && members.iter().all(|it| it.address.is_some()) {
@@ -104,17 +143,19 @@ impl Sketch {
         })
     }
 
-    /// Returns whether the file at `path` says the same, apart from the operators' keys and requests.
+    /// Returns whether the file at `path` says the same, apart from keys that operators have added to it.
     pub fn is_like(&self, path: &Path) -> bool {
-        let read = |text: &str| {
-            let mut table = text.parse::<Table>().ok()?;
-            let operators = table.get_mut("operator").and_then(toml::Value::as_table_mut);
-            for own in operators.into_iter().flatten().filter_map(|(_, it)| it.as_table_mut()) {
-                own.retain(|key, _| key != "key" && key != "request");
+        let other = files::read_edited(path).ok().and_then(|text| text.parse::<Table>().ok());
+        let Some((mut other, own)) = other.zip(self.0.parse::<Table>().ok()) else { return false };
+        for (name, table) in
+            other.get_mut("operator").and_then(Value::as_table_mut).into_iter().flatten()
+        {
+            let has_key = own.get("operator").and_then(|it| it.get(name)?.get("key")).is_some();
+            if let Some(table) = table.as_table_mut() {
+                table.retain(|key, _| key != "request" && (has_key || key != "key"));
             }
-            Some(table)
-        };
-        files::read_edited(path).is_ok_and(|text| read(&text) == read(&self.0))
+        }
+        other == own
     }
 
     /// Creates the file at `path`, unless it says the same already. Returns whether it was created.

@@ -4,6 +4,7 @@
 //! and [`vote`]. Every prompt and all output pass through a [`console::Console`].
 
 mod after_resume;
+pub mod apply;
 pub mod arm;
 pub mod confirm;
 pub mod console;

@@ -20,7 +20,8 @@ use quorate_platform::identity::Role;
 
 pub use self::removal::Removal;
 use super::cluster::{Cluster, Describe, Place, Query};
-use super::request::{AgentRole, CoordinatorRole, Keys, Request};
+use super::keys::Roles;
+use super::request::{AgentRole, CoordinatorRole, Keys, MemberName, PartyRole, Request};
 use crate::deployment::{self, HostPort, faults_default};
 use crate::failure::Failure;
 use crate::{amendment, files};
@@ -45,6 +46,17 @@ impl Standing {
     /// count as stopped.
     pub(crate) fn note_dead(&mut self, cluster: &ClusterId, members: &[&String]) {
         self.dead.extend(members.iter().map(|member| format!("{cluster}/{member}")));
+    }
+
+    /// Returns whether any charter of the log has listed `key`.
+    pub(crate) fn has_used(&self, key: &PublicKey) -> bool {
+        self.used.contains(key)
+    }
+
+    /// Returns whether a key of `request` has left the charter.
+    pub(crate) fn has_dropped(&self, request: &Request) -> bool {
+        let unlisted = request.unlisted_in(&self.charter);
+        unlisted.is_some_and(|it| it.keys().any(|(_, keys)| self.has_used(keys.signing.public())))
     }
 
     /// Returns whether the charter in force lists every key of `requests`.
@@ -94,6 +106,53 @@ impl Request {
     /// Returns whether `charter` lists all of its keys.
     pub(crate) fn is_listed_in(&self, charter: &Charter) -> bool {
         self.keys().all(|(role, keys)| listed(charter, role, keys.signing.public()).is_some())
+    }
+
+    /// Returns its roles whose keys `charter` does not list, if it has any.
+    pub(crate) fn unlisted_in(&self, charter: &Charter) -> Option<Self> {
+        let is_new = |role, keys: &Keys| listed(charter, role, keys.signing.public()).is_none();
+        let unlisted = Self {
+            coordinator: self.coordinator.clone().filter(|(_, it)| is_new(Role::Coordinator, it)),
+            agent: self.agent.clone().filter(|(_, it)| is_new(Role::Agent, it)),
+            operator: self.operator.clone().filter(|(_, it)| is_new(Role::Operator, it)),
+            ..self.clone()
+        };
+        (!self.is_listed_in(charter)).then_some(unlisted)
+    }
+
+    /// Returns its keys with the addresses, the party and the rights of `roles`, under the same
+    /// fingerprint. Returns `None` if it asks for a role, a name or a party that `roles` do not have.
+    pub(crate) fn in_roles(&self, roles: &Roles) -> Option<Self> {
+        let mut request = Self { stored_digest: Some(self.fingerprint()), ..self.clone() };
+        if let Some((role, _)) = &mut request.coordinator {
+            *role = roles.coordinator.clone()?;
+        }
+        if let Some((role, _)) = &mut request.agent {
+            let MemberName { cluster, member } = role.member.clone();
+            let is_same = |it: &MemberName| {
+                it.member == member && (cluster.is_none() || it.cluster == cluster)
+            };
+            *role = roles.agent.clone().filter(|it| is_same(&it.member))?;
+        }
+        let is_fit = self.operator.as_ref().map(|(name, _)| name) == roles.operator.as_ref()
+            && self.party().is_none_or(|party| roles.party.as_ref() == Some(party));
+        let without_authority =
+            roles.party.clone().map(|name| PartyRole { name, authority: Vec::new() });
+        request.party = request.party.or(without_authority);
+        request.only_votes = roles.only_votes;
+        is_fit.then_some(request)
+    }
+
+    /// Returns the command that enrols the journal of its agent, which `charter` lists.
+    pub(crate) fn enrolment(&self, charter: &Charter) -> Option<String> {
+        let key = listed(charter, Role::Agent, self.agent.as_ref()?.1.signing.public())?;
+        let enrol = shell::quorate("agent enrol").argument(id_of(key));
+        Some(
+            enrol
+                .option("--instance", self.journal())
+                .option("--reason", "joined with a new key")
+                .to_string(),
+        )
     }
 }
 

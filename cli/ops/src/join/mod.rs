@@ -25,6 +25,7 @@ mod offer;
 mod own_settings;
 mod party_folder;
 pub(crate) mod pinned;
+mod prepared;
 mod remote;
 mod request;
 pub(crate) mod signed_grant;

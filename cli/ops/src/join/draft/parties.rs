@@ -89,7 +89,8 @@ pub(super) fn assign(
     for request in requests {
         let party = owner(charter, old, request)?;
         give(charter, request, &party);
-        if let Some(role) = request.party.as_ref().filter(|_| pins_authorities) {
+        let brought = request.party.as_ref().filter(|role| !role.authority.is_empty());
+        if let Some(role) = brought.filter(|_| pins_authorities) {
             pin_authority(charter, requests, role)?;
         }
         owners.push(party);

@@ -26,12 +26,21 @@ pub struct Removal {
 enum Subject {
     Key(Role),
     Member,
+    Cluster,
     Party,
 }
 
 impl Removal {
-    pub(super) fn of_key(role: Role, id: impl Display) -> Self {
+    pub(crate) fn of_key(role: Role, id: impl Display) -> Self {
         Self { subject: Subject::Key(role), id: id.to_string() }
+    }
+
+    pub(crate) fn of_member(cluster: &ClusterId, member: &MemberId) -> Self {
+        Self { subject: Subject::Member, id: format!("{cluster}/{member}") }
+    }
+
+    pub(crate) fn of_cluster(cluster: &ClusterId) -> Self {
+        Self { subject: Subject::Cluster, id: cluster.to_string() }
     }
 
     fn unknown(&self) -> Failure {
@@ -62,6 +71,7 @@ impl Display for Removal {
         match self.subject {
             Subject::Key(role) => write!(out, "{role}/{}", self.id),
             Subject::Member => write!(out, "member/{}", self.id),
+            Subject::Cluster => write!(out, "cluster/{}", self.id),
             Subject::Party => write!(out, "party/{}", self.id),
         }
     }
@@ -92,6 +102,17 @@ impl Editor<'_> {
                 self.warnings.push(format!(
                     "no later recovery stops {member} or asks about it. Make sure that its system \
                      has removed it, and stop it and its agent for good"
+                ));
+            }
+            Subject::Cluster => {
+                let cluster: ClusterId = removal.id.parse().map_err(|_| removal.unknown())?;
+                for line in self.old.members(&cluster) {
+                    remove_member(&mut self.charter, &cluster, &line.member);
+                }
+                self.shrink(&cluster)?;
+                self.warnings.push(format!(
+                    "Quorate no longer watches {cluster}. A gate that is still installed keeps its \
+                     member from starting, so disarm its hosts first, and then stop their agents"
                 ));
             }
             Subject::Party => {

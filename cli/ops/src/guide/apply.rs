@@ -1,0 +1,542 @@
+//! `quorate apply`: one operator's part in making the charter match the file.
+//!
+//! * Only the draft from this operator's own file is ever signed, and only after the screen has shown all
+//!   of it. A posted text contributes nothing but its signatures.
+//! * A flag confirms no key that only a door vouches for: anybody on the network can open one.
+//! * Each run does what is still missing, so it can be interrupted and repeated, in any order.
+
+mod signing;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::shell;
+use quorate_attest::signed::Signed;
+use quorate_platform::{file, pace};
+use serde::Serialize;
+use tokio::net::TcpStream;
+
+use super::confirm::Confirm;
+use super::console::Console;
+use crate::amendment::Change;
+use crate::deployment::{Addresses, HostPort};
+use crate::description::DeploymentFile;
+use crate::door::Doors;
+use crate::failure::Failure;
+use crate::failure::exit::Exit;
+use crate::join::{self, Newcomer, Standing};
+use crate::membership::{self, Applicant, Delivered, Delivery, Difference, Seat};
+use crate::round::Round;
+use crate::session::{Context, Options, Session};
+use crate::signing::Signer;
+use crate::{files, tls};
+
+const POLL: Duration = Duration::from_secs(1);
+const CONNECT_WITHIN: Duration = Duration::from_secs(2);
+
+/// The options of one run.
+#[derive(Clone, Copy)]
+pub struct Apply<'a> {
+    /// The operator whose own folder is used, instead of the client configuration.
+    pub name: Option<&'a MemberId>,
+    /// The OpenSSH public key of a new operator whose key is in `ssh-agent`.
+    pub ssh_key: Option<&'a Path>,
+    /// The keys to sign with, instead of the identity's.
+    pub keys: &'a [PathBuf],
+    /// The requests that the caller has compared with their hosts.
+    pub fingerprints: &'a [Digest],
+    /// The folder with the authority's key, if it is not found by itself.
+    pub authority: Option<&'a Path>,
+    /// Whether the newcomers get their certificates elsewhere.
+    pub own_ca: bool,
+    /// The file that carries the signatures, instead of the mailboxes or the doors.
+    pub out: Option<&'a Path>,
+    /// Whether it only shows the difference.
+    pub dry_run: bool,
+    /// Whether it waits for the other operators.
+    pub wait: bool,
+    /// The answer to the prompt.
+    pub confirm: &'a Confirm,
+    /// The way to the operator.
+    pub console: &'a dyn Console,
+}
+
+/// The result of [`Apply::run`].
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Applied {
+    /// Whether this run has changed anything, or as a dry run would.
+    pub changed: bool,
+    /// Whether others must act before the deployment matches the file.
+    pub waiting: bool,
+    /// The digest of the charter that matches the file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub charter: Option<String>,
+    /// Its epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<u64>,
+    /// Its differences to the charter that was in force.
+    pub changes: Vec<Change>,
+    /// The requests whose keys it adds.
+    pub new_keys: Vec<NewKeys>,
+    /// The operators who have signed it.
+    pub signers: Vec<String>,
+    /// What others must still do.
+    pub waits_for: Vec<String>,
+    /// The newcomers who got their grants from this run.
+    pub granted: Vec<String>,
+    /// Consequences that the operator may not expect.
+    pub warnings: Vec<String>,
+    /// How many of the warnings the screen has shown.
+    #[serde(skip)]
+    pub shown: usize,
+    /// The commands that follow.
+    pub next_steps: Vec<String>,
+}
+
+/// A request whose keys a charter adds.
+#[derive(Debug, Serialize)]
+pub struct NewKeys {
+    /// The name of its host or operator.
+    pub name: String,
+    /// What it asks for.
+    pub roles: Vec<String>,
+    /// The digest that its owner can compare.
+    pub fingerprint: String,
+    /// Whether the file or a flag names it.
+    pub named: bool,
+}
+
+impl Applied {
+    fn note(&mut self, charter: &Charter) {
+        (self.charter, self.epoch) = (Some(charter.id().to_string()), Some(charter.epoch.get()));
+    }
+
+    fn lacks(&mut self, missing: &[Failure]) {
+        let step = |it: &Failure| format!("{it}; {}", it.help.as_deref().unwrap_or_default());
+        self.waits_for.extend(missing.iter().map(step));
+    }
+
+    fn has_delivered(&mut self, delivered: &Delivered) {
+        self.granted.extend(delivered.granted.iter().map(|(name, _)| name.to_string()));
+        self.warnings.extend_from_slice(&delivered.warnings);
+        if !delivered.lacking.is_empty() {
+            let names = Vec::from_iter(delivered.lacking.iter().map(MemberId::as_str)).join(", ");
+            self.waits_for.push(format!(
+                "the certificates of {names}: the operator with their authority's ca.key runs \
+                 `quorate apply`; or add --authority DIR, or --own-ca"
+            ));
+        }
+    }
+}
+
+impl Apply<'_> {
+    /// Returns the connection options, and the operator's own folder if that is used.
+    ///
+    /// # Errors
+    /// This user has no configuration directory.
+    pub fn seat(&self, file: &DeploymentFile) -> Result<(Options, Option<Seat>), Failure> {
+        let mut options = self.console.options();
+        let seat = match self.name {
+            Some(name) => Some(Seat::of(&file.network, name)?),
+            None => Seat::only(&file.network, &options),
+        };
+        if let Some(seat) = &seat {
+            (options.client_config, options.context) = (Some(seat.config()), None);
+        }
+        Ok((options, seat))
+    }
+
+    /// Compares `file` with the charter, signs the difference, and hands out the grants.
+    ///
+    /// # Errors
+    /// The file is wrong, the operator does not confirm, or the coordinators refuse.
+    pub async fn run(&self, mut file: DeploymentFile) -> Result<Applied, Failure> {
+        if file.trial.is_some() {
+            return Err(file
+                .refuse(file.line(&["voters"]), "this file describes a trial on one machine")
+                .help("run `quorate up`; its voters change a value with `quorate charter set`"));
+        }
+        let ((options, seat), mut applied) = (self.seat(&file)?, Applied::default());
+        let mut is_due = true;
+        if let Some(seat) = seat.as_ref().filter(|seat| !seat.config().exists()) {
+            is_due = Box::pin(self.enter(&mut file, seat, &mut applied)).await?;
+        }
+        if let Some(seat) =
+            seat.filter(|it| it.config().exists() && !it.identity().join(tls::CERTIFICATE).exists())
+        {
+            let folder = seat.identity();
+            applied
+                .waits_for
+                .push(format!("your own authority's answer to {}/tls.csr", folder.display()));
+            let install = shell::quorate("tls install").argument(folder.display());
+            applied.next_steps.push(format!("{install} CERTIFICATE --ca CA.pem"));
+        } else if is_due {
+            Box::pin(self.amend(&file, &options, &mut applied)).await?;
+        }
+        applied.waiting = !applied.waits_for.is_empty();
+        Ok(applied)
+    }
+
+    fn folder(&self) -> Option<&Path> {
+        self.out.map(file::parent)
+    }
+
+    /// Takes an operator without a certificate as far as possible: to a key, through the founding, or to
+    /// a grant. Returns whether the charter is still to be compared with the file.
+    async fn enter(
+        &self,
+        file: &mut DeploymentFile,
+        seat: &Seat,
+        applied: &mut Applied,
+    ) -> Result<bool, Failure> {
+        let (name, has_key) = (&seat.name, seat.table(file)?.key.is_some());
+        let mut newcomer = None;
+        if !self.dry_run {
+            let (own, changed) = seat.introduce(file, self.ssh_key, self.authority)?;
+            (newcomer, applied.changed) = (Some(own), changed);
+        }
+        if applied.changed || !has_key {
+            applied.changed = true;
+            applied.waits_for.push(format!(
+                "the others' copies of {}, with the key of {name}",
+                file.path.display()
+            ));
+            applied.next_steps.push(
+                "quorate apply  # once all have this file, and the new hosts wait".to_owned(),
+            );
+            return Ok(false);
+        }
+        let file = &*file;
+        let (all, doors) =
+            membership::applicants(file, file.hosts.iter(), None, self.fingerprints).await?;
+        let entry = Entry { apply: self, file, seat, newcomer };
+        if entry.take_grant(&doors, &[], applied).await? {
+            return Ok(true);
+        }
+        if !is_running(file).await {
+            match membership::difference(file, None, &all)? {
+                Difference::Draft(draft) => {
+                    applied.warnings.extend(draft.warnings);
+                    return Box::pin(entry.found(draft.charter, &all, doors, applied))
+                        .await
+                        .map(|()| false);
+                }
+                Difference::Incomplete(missing) => applied.lacks(&missing),
+                Difference::None(_) => {}
+            }
+            return Ok(false);
+        }
+        let fingerprint =
+            seat.table(file)?.request.as_ref().map(|it| it.request.fingerprint().to_string());
+        let awaited = format!(
+            "the grant of {name}: the other operators run `quorate apply`. If the charter has listed \
+             {name} for long, the one with ca.key adds --fingerprint {}",
+            fingerprint.unwrap_or_default()
+        );
+        if !self.wait || self.dry_run {
+            applied.waits_for.push(awaited);
+            return Ok(false);
+        }
+        self.console.explain(&format!("Waiting for {awaited}."));
+        while !entry.take_grant(&doors, &[], applied).await? {
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(true)
+    }
+
+    /// Compares the file with the charter in force, and does this operator's part.
+    async fn amend(
+        &self,
+        file: &DeploymentFile,
+        options: &Options,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        if Context::of(options)?.endpoints.is_empty() {
+            return Err(Failure::config(format!(
+                "this machine has no operator of {}",
+                file.network
+            ))
+            .help(
+                "add --as NAME to found or to join it, or set QUORATE_CONFIG to your config.toml",
+            ));
+        }
+        let session = Session::open(options)?;
+        let (signers, authority) = (
+            self.signers(&session.context)?,
+            membership::authority_folder(self.authority, &session.context),
+        );
+        let (in_force, standing) = match Box::pin(read_standing(&session)).await {
+            Ok(read) => read,
+            Err(failure) if failure.kind == Exit::NoQuorum => {
+                let own = (&signers[..], authority.as_deref());
+                return Box::pin(self.resume_founding(file, &session, own, failure, applied)).await;
+            }
+            Err(failure) => return Err(failure),
+        };
+        let (all, doors) =
+            membership::applicants(file, file.hosts.iter(), Some(&standing), self.fingerprints)
+                .await?;
+        let delivery = Delivery {
+            file,
+            charter: &in_force,
+            coordinators: &standing.coordinators,
+            session: Some(&session),
+            doors: &doors,
+            signers: &signers,
+            authority: authority.as_deref(),
+            own_ca: self.own_ca,
+            folder: self.folder(),
+        };
+        let draft = match membership::difference(file, Some(&standing), &all)? {
+            Difference::None(warnings) => {
+                applied.warnings.extend(warnings);
+                applied.note(&standing.charter);
+                return Box::pin(self.hand_out(&delivery, &all, applied)).await;
+            }
+            Difference::Incomplete(missing) => match missing.first() {
+                Some(first) if self.wait && !self.dry_run => return Err(first.clone()),
+                _ => {
+                    applied.lacks(&missing);
+                    return Ok(());
+                }
+            },
+            Difference::Draft(draft) => draft,
+        };
+        applied.warnings.extend(draft.warnings);
+        let mut round = Round::new(draft.charter, Some(&standing.charter));
+        let new =
+            Vec::from_iter(all.iter().filter(|it| !it.request.is_listed_in(&standing.charter)));
+        if !Box::pin(self.sign(&mut round, &delivery, &new, applied)).await?
+            || !Box::pin(self.put_in_force(&mut round, &delivery, (&session, &new), applied))
+                .await?
+        {
+            return Ok(());
+        }
+        let delivery = Delivery { charter: round.signed(), ..delivery };
+        Box::pin(self.hand_out(&delivery, &all, applied)).await?;
+        // Another party's signer may have been faster with the grant, but cannot enrol this one's agent.
+        for newcomer in new
+            .iter()
+            .filter(|it| it.party.is_some() && !applied.granted.contains(&it.name.to_string()))
+        {
+            Box::pin(delivery.enrol(newcomer)).await?;
+        }
+        Ok(())
+    }
+
+    fn signers(&self, context: &Context) -> Result<Vec<Signer>, Failure> {
+        match self.keys {
+            // A dry run needs no key, so a reader's identity will do.
+            [] if self.dry_run => Ok(Vec::from_iter(Signer::of(None, context).ok())),
+            [] => Ok(vec![Signer::of(None, context)?]),
+            keys => keys.iter().map(|key| Signer::open(key)).collect(),
+        }
+    }
+
+    /// Delivers the grants of listed newcomers. A request that merely stays in the file is answered only
+    /// under the charter that added it, because its TLS key may have been replaced since.
+    async fn hand_out(
+        &self,
+        delivery: &Delivery<'_>,
+        all: &[Applicant],
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        let charter = &delivery.charter.statement;
+        if self.dry_run || !delivery.signers.iter().any(|it| join::may_grant(charter, it.vkey())) {
+            return Ok(());
+        }
+        let mut listed = Vec::from_iter(all.iter().filter(|it| it.request.is_listed_in(charter)));
+        let is_asked =
+            |it: &Applicant| it.door.is_some() || self.fingerprints.contains(&it.fingerprint());
+        let before = charter.epoch.get().saturating_sub(1);
+        if let Some(session) =
+            delivery.session.filter(|_| before > 0 && !listed.iter().all(|it| is_asked(it)))
+        {
+            let before = join::signed_charter(session, before).await?.statement;
+            listed.retain(|it| is_asked(it) || !it.request.is_listed_in(&before));
+        }
+        let mut delivered = Box::pin(delivery.deliver(&listed)).await?;
+        // The founders' requests stay in the file long after they were answered.
+        let is_news = |name: &MemberId| {
+            before > 0
+                || self.out.is_some()
+                || listed.iter().any(|it| it.name == *name && is_asked(it))
+        };
+        delivered.granted.retain(|(name, _)| is_news(name));
+        delivered.lacking.retain(is_news);
+        applied.changed |= !delivered.granted.is_empty();
+        applied.has_delivered(&delivered);
+        Ok(())
+    }
+
+    /// Serves the hosts of the first charter that still wait, while too few coordinators run. Fails with
+    /// `silence` if there is none.
+    async fn resume_founding(
+        &self,
+        file: &DeploymentFile,
+        session: &Session,
+        (signers, authority): (&[Signer], Option<&Path>),
+        silence: Failure,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        let Some(pinned) = &session.context.charter else { return Err(silence) };
+        let first = Signed::<Charter>::parse(&files::read_note(pinned)?).ok();
+        let Some(first) = first.filter(|it| it.statement.previous.is_none()) else {
+            return Err(silence);
+        };
+        let (all, doors) =
+            membership::applicants(file, file.hosts.iter(), None, self.fingerprints).await?;
+        let waiting =
+            all.iter().filter(|it| it.door.is_some() && it.request.is_listed_in(&first.statement));
+        if waiting.count() == 0 && self.out.is_none() && !applied.changed {
+            return Err(silence);
+        }
+        let delivery = Delivery {
+            file,
+            charter: &first,
+            coordinators: &BTreeMap::new(),
+            session: None,
+            doors: &doors,
+            signers,
+            authority,
+            own_ca: self.own_ca,
+            folder: self.folder(),
+        };
+        applied.note(&first.statement);
+        applied
+            .waits_for
+            .push("the coordinators' start: run `sudo quorate up` on each host".to_owned());
+        Box::pin(self.hand_out(&delivery, &all, applied)).await
+    }
+}
+
+async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing), Failure> {
+    let in_force = join::signed_charter(session, 0).await?;
+    let standing = join::standing(session, &in_force).await?;
+    Ok((in_force, standing))
+}
+
+/// Returns whether a coordinator of the file runs. A door listens only at the port for clients.
+async fn is_running(file: &DeploymentFile) -> bool {
+    for own in file.coordinators() {
+        let connect = TcpStream::connect((own.host.as_str(), own.peer_port));
+        if matches!(tokio::time::timeout(pace::extend(CONNECT_WITHIN), connect).await, Ok(Ok(_))) {
+            return true;
+        }
+    }
+    false
+}
+
+/// An operator who has a key and no certificate yet.
+struct Entry<'a> {
+    apply: &'a Apply<'a>,
+    file: &'a DeploymentFile,
+    seat: &'a Seat,
+    /// `None` in a dry run.
+    newcomer: Option<Newcomer>,
+}
+
+impl Entry<'_> {
+    /// Looks once for the operator's grant: among those `at_hand`, in a file, at the doors and at the
+    /// coordinators. Returns whether the folder is complete.
+    async fn take_grant(
+        &self,
+        doors: &Doors,
+        at_hand: &[(MemberId, Vec<u8>)],
+        applied: &mut Applied,
+    ) -> Result<bool, Failure> {
+        let (Self { file, seat, .. }, Some(newcomer)) = (self, &self.newcomer) else {
+            return Ok(false);
+        };
+        let trust = file.trust(seat.table(file)?.party.as_ref());
+        let path = self
+            .apply
+            .folder()
+            .map(|folder| membership::grant_file(file, folder, &seat.name, true));
+        let mut found = Vec::from_iter(path.and_then(|path| files::read_bytes(&path).ok()));
+        found.extend(
+            at_hand.iter().filter(|(name, _)| *name == seat.name).map(|(_, it)| it.clone()),
+        );
+        let mut admission = found.iter().find_map(|bytes| newcomer.verify(bytes, &trust).ok());
+        if admission.is_none() {
+            let client = |it: Addresses| HostPort { host: it.host, port: it.client_port };
+            let coordinators = Vec::from_iter(file.coordinators().into_iter().map(client));
+            admission = Box::pin(newcomer.fetch(&trust, doors, &coordinators)).await?;
+        }
+        let Some(admission) = admission else { return Ok(false) };
+        let context = seat.accept(newcomer, &admission)?;
+        let status =
+            context.iter().fold(shell::quorate("status"), |it, name| it.option("--context", name));
+        applied.next_steps.push(status.to_string());
+        applied.changed = true;
+        Ok(true)
+    }
+
+    /// Signs the first charter, and hands out the grants once it is complete.
+    async fn found(
+        &self,
+        charter: Charter,
+        all: &[Applicant],
+        mut doors: Doors,
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        let (apply, file) = (self.apply, self.file);
+        if doors.is_empty() && apply.out.is_none() && !apply.dry_run {
+            return Err(Failure::config("no host waits at its door, and no coordinator runs")
+                .help(
+                    "run `sudo quorate up` on each host; or pass the signatures on with --out FILE",
+                ));
+        }
+        let own = [self.seat.key()];
+        let keys = if apply.keys.is_empty() { &own[..] } else { apply.keys };
+        let signers = keys.iter().map(|key| Signer::open(key)).collect::<Result<Vec<_>, _>>()?;
+        let (new, coordinators) = (Vec::from_iter(all), BTreeMap::new());
+        let authority = apply.authority.map_or_else(|| self.seat.authority(), Path::to_owned);
+        let (mut round, mut is_signed) = (Round::new(charter, None), false);
+        loop {
+            let signed = round.signed().clone();
+            let delivery = Delivery {
+                file,
+                charter: &signed,
+                coordinators: &coordinators,
+                session: None,
+                doors: &doors,
+                signers: &signers,
+                authority: Some(&authority),
+                own_ca: apply.own_ca,
+                folder: apply.folder(),
+            };
+            if is_signed {
+                // The doors close once the hosts are admitted.
+                drop(Box::pin(apply.pass_on(&mut round, &delivery, &new)).await);
+            } else if !Box::pin(apply.sign(&mut round, &delivery, &new, applied)).await? {
+                return Ok(());
+            }
+            applied.signers = round.signers();
+            let mut granted = Vec::new();
+            if round.is_complete() {
+                let delivery = Delivery { charter: round.signed(), ..signing::with_key(&delivery) };
+                let delivered = Box::pin(delivery.deliver(&new)).await?;
+                applied.changed |= !delivered.granted.is_empty();
+                applied.has_delivered(&delivered);
+                granted = delivered.granted;
+                applied.next_steps.push(
+                    "# On a host where it has returned, run `sudo quorate up` again.".to_owned(),
+                );
+            }
+            if self.take_grant(&doors, &granted, applied).await? || round.is_complete() {
+                return Ok(());
+            }
+            if !apply.waits_for_signers(&round, !is_signed, applied) {
+                return Ok(());
+            }
+            is_signed = true;
+            tokio::time::sleep(POLL).await;
+            doors = membership::knock(file, &Vec::from_iter(&file.hosts)).await;
+        }
+    }
+}

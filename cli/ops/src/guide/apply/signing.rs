@@ -1,0 +1,321 @@
+//! The screen, the prompt and the round of `quorate apply`.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::ClusterId;
+use quorate_attest::shell;
+use quorate_proto::names::last;
+
+use super::{Applied, Apply, NewKeys, POLL};
+use crate::amendment::{Change, Review, describe_parties};
+use crate::deployment::warning_lines;
+use crate::description::DeploymentFile;
+use crate::failure::{Failure, LocalReason};
+use crate::guide::arm;
+use crate::guide::confirm::{Danger, Question};
+use crate::join::{may_grant, signed_charter};
+use crate::membership::{Applicant, Delivery};
+use crate::round::{AMENDMENTS, Round};
+use crate::session::Session;
+use crate::tls;
+
+/// Returns `delivery` without its authority if the key of that is not there. A founder's folder has one
+/// only if this founder signed first.
+pub(super) fn with_key<'a>(delivery: &Delivery<'a>) -> Delivery<'a> {
+    let is_there = |it: &&Path| delivery.session.is_some() || it.join("ca.key").exists();
+    Delivery { authority: delivery.authority.filter(is_there), ..*delivery }
+}
+
+impl Apply<'_> {
+    /// Shows `round` and asks, unless the caller has signed it before. Then signs, and passes it on.
+    /// Returns whether the caller's signatures are on it.
+    pub(super) async fn sign(
+        &self,
+        round: &mut Round<Charter>,
+        delivery: &Delivery<'_>,
+        new: &[&Applicant],
+        applied: &mut Applied,
+    ) -> Result<bool, Failure> {
+        let others = Box::pin(self.gather(round, delivery)).await?;
+        let charters = || round.basis().into_iter().chain([round.text()]);
+        let may_sign =
+            delivery.signers.iter().all(|own| charters().any(|it| may_grant(it, own.vkey())));
+        let has_signed = !delivery.signers.is_empty()
+            && delivery.signers.iter().all(|it| round.is_signed_by(it.vkey()));
+        for other in others.iter().filter(|it| it.signers() != names(delivery)) {
+            applied.warnings.push(differing(other, round.text()));
+        }
+        self.show(round, delivery.file, new, applied)?;
+        if let Some((session, old)) = delivery.session.zip(round.basis()) {
+            let arms = |name: &ClusterId| {
+                old.is_watched(name)
+                    && round.text().cluster(name).is_some()
+                    && !round.text().is_watched(name)
+            };
+            for cluster in old.cluster.iter().map(|line| &line.name).filter(|it| arms(it)) {
+                match Box::pin(arm::check_hosts(session, old, cluster)).await {
+                    Err(failure) if self.dry_run => applied.lacks(&[failure]),
+                    checked => checked?,
+                }
+            }
+        }
+        if self.dry_run || !may_sign && self.keys.is_empty() {
+            applied.changed |= self.dry_run && !has_signed;
+            applied.waits_for.extend(round.missing().map(|it| format!("the signatures of {it}")));
+            return Ok(false);
+        }
+        if !has_signed {
+            self.ask(round.text(), new)?;
+            let is_first = round.basis().is_none() && round.signers().is_empty();
+            round.sign(delivery.signers)?;
+            applied.changed = true;
+            let folder = delivery.authority.filter(|it| !it.exists() && self.authority.is_none());
+            if let Some(folder) =
+                folder.filter(|_| is_first && !self.own_ca && !round.text().has_parties())
+            {
+                tls::create_authority(folder, &delivery.file.network)?;
+            }
+        }
+        Box::pin(self.pass_on(round, delivery, new)).await?;
+        applied.signers = round.signers();
+        Ok(true)
+    }
+
+    /// Adds the others' signatures. Returns the other texts that they have posted for the same epoch.
+    async fn gather(
+        &self,
+        round: &mut Round<Charter>,
+        delivery: &Delivery<'_>,
+    ) -> Result<Vec<Round<Charter>>, Failure> {
+        let found = match self.out {
+            Some(path) if path.exists() => vec![Round::read(&[path], round.basis())?],
+            Some(_) => Vec::new(),
+            None => Round::find(&delivery.post().await, AMENDMENTS, round.basis()).await?,
+        };
+        let (same, others): (Vec<_>, Vec<_>) =
+            found.into_iter().partition(|it| it.text() == round.text());
+        if let Some((path, other)) = self.out.zip(others.first()) {
+            return Err(Failure::unverified(format!(
+                "{}: {}",
+                path.display(),
+                differing(other, round.text())
+            ))
+            .help("get the same quorate.toml as its signers; or begin anew with another --out"));
+        }
+        same.iter().try_for_each(|copy| round.add(copy.signed()))?;
+        Ok(others)
+    }
+
+    /// Leaves the grants that this machine can issue, and then the signatures, unless they are there.
+    /// A door or a mailbox may have lost them.
+    pub(super) async fn pass_on(
+        &self,
+        round: &mut Round<Charter>,
+        delivery: &Delivery<'_>,
+        new: &[&Applicant],
+    ) -> Result<(), Failure> {
+        let signed = round.signed().clone();
+        let delivery = Delivery { charter: &signed, ..with_key(delivery) };
+        let mut posted = Round::new(round.text().clone(), round.basis());
+        Box::pin(self.gather(&mut posted, &delivery)).await?;
+        round.add(posted.signed())?;
+        if delivery.signers.iter().all(|it| posted.is_signed_by(it.vkey())) {
+            return Ok(());
+        }
+        Box::pin(delivery.prepare(new)).await?;
+        match self.out {
+            Some(path) => round.write(path),
+            None => round.post(&delivery.post().await).await,
+        }
+    }
+
+    fn show(
+        &self,
+        round: &Round<Charter>,
+        file: &DeploymentFile,
+        new: &[&Applicant],
+        applied: &mut Applied,
+    ) -> Result<(), Failure> {
+        let (charter, say) = (round.text(), |line: &str| self.console.explain(line));
+        let playbooks =
+            file.clusters.iter().flat_map(|it| &it.playbooks).map(|it| it.playbook.clone());
+        let review = round.review(&Vec::from_iter(playbooks));
+        let review =
+            review.ok_or_else(|| Failure::unverified("the draft amends another charter"))?;
+        say(&match round.basis() {
+            Some(old) => format!("Changes from epoch {} to epoch {}:", old.epoch, charter.epoch),
+            None => format!("The first charter of {}:", file.network),
+        });
+        review.lines().iter().for_each(|line| say(&format!("  {line}")));
+        if round.basis().is_none() {
+            describe_parties(charter).iter().for_each(|line| say(line));
+            applied.warnings.extend(warning_lines(&charter.warnings()));
+            applied.warnings.extend(charter.party_warnings());
+        }
+        let is_new = |name: &ClusterId| round.basis().is_none_or(|old| old.cluster(name).is_none());
+        let added = file.clusters.iter().filter(|it| is_new(&it.name));
+        applied.warnings.extend(added.flat_map(|cluster| cluster.warnings()));
+        if !new.is_empty() {
+            say(
+                "New keys. Compare each host's fingerprint with the one that `quorate up` printed there:",
+            );
+        }
+        for one in new {
+            let (name, roles, fingerprint) = (&one.name, one.request.roles(), one.fingerprint());
+            let source = if one.is_named { "" } else { "  (only its door says so)" };
+            say(&format!("  {name}: {}", roles.join(", ")));
+            say(&format!("    {fingerprint}{source}"));
+            let (name, fingerprint) = (name.to_string(), fingerprint.to_string());
+            applied.new_keys.push(NewKeys { name, roles, fingerprint, named: one.is_named });
+        }
+        applied.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+        if !round.signers().is_empty() {
+            say(&format!("Signed by {}.", round.signers().join(", ")));
+        }
+        applied.warnings.extend(review.warnings);
+        applied.shown = applied.warnings.len();
+        (applied.changes, applied.signers) = (review.changes, round.signers());
+        applied.note(charter);
+        Ok(())
+    }
+
+    fn ask(&self, charter: &Charter, new: &[&Applicant]) -> Result<(), Failure> {
+        let unnamed = Vec::from_iter(new.iter().filter(|it| !it.is_named));
+        if !unnamed.is_empty() && (self.confirm.is_some() || !self.console.can_ask()) {
+            let names = Vec::from_iter(unnamed.iter().map(|it| it.name.as_str())).join(", ");
+            let why = format!(
+                "only a door vouches for the keys of {names}, so --confirm does not cover them"
+            );
+            return Err(Failure::local(LocalReason::NotConfirmed, why).help(
+                "add --fingerprint with what `quorate up` printed on each of them, or write that as \
+                 `fingerprint` into its table",
+            ));
+        }
+        let impact = charter.previous.iter().map(|_| "ends        all open proposals".to_owned());
+        let act = format!("signing epoch {}", charter.epoch);
+        Question::new(Danger::Irreversible, &charter.origin.network, act, impact.collect())
+            .settle_for_network(self.confirm, self.console)
+    }
+
+    /// Says who must still sign, and returns whether this run waits for them.
+    pub(super) fn waits_for_signers(
+        &self,
+        round: &Round<Charter>,
+        is_news: bool,
+        applied: &mut Applied,
+    ) -> bool {
+        let mut step = shell::quorate("apply");
+        if let Some(path) = self.out {
+            step = step.option("--out", path.display());
+        }
+        let who = round
+            .missing()
+            .map_or_else(|| "the party that gains a key".to_owned(), |it| it.to_string());
+        let is_newcomer = |name: &String| {
+            let mut keys = round.basis().into_iter().flat_map(|old| &old.operator);
+            round.basis().is_some() && !keys.any(|it| last(it.key.name().as_str()) == name)
+        };
+        let needs_newcomer =
+            round.missing().is_some_and(|it| it.candidates.iter().all(is_newcomer));
+        let awaited = match needs_newcomer && self.out.is_none() {
+            true => format!(
+                "{who}, who cannot reach the mailboxes yet: pass a file with --out FILE, for `quorate sign FILE`"
+            ),
+            false => format!("{who} to run `{step}` with the same file"),
+        };
+        let waits = self.wait && self.out.is_none() && !needs_newcomer;
+        if !waits {
+            applied.waits_for.push(awaited);
+        } else if is_news {
+            self.console.explain(&format!(
+                "Waiting for {awaited}. Your signature stays if you press Ctrl-C."
+            ));
+        }
+        waits
+    }
+
+    /// Submits `round` once it is complete, or sees another signer do that. Returns whether it is in force.
+    pub(super) async fn put_in_force(
+        &self,
+        round: &mut Round<Charter>,
+        delivery: &Delivery<'_>,
+        (session, new): (&Session, &[&Applicant]),
+        applied: &mut Applied,
+    ) -> Result<bool, Failure> {
+        let mut is_news = true;
+        while !round.is_complete() {
+            if !self.waits_for_signers(round, std::mem::take(&mut is_news), applied) {
+                return Ok(false);
+            }
+            tokio::time::sleep(POLL).await;
+            // A change of the leader or of the coordinators is no reason to give up.
+            drop(Box::pin(self.gather(round, delivery)).await);
+            let Ok(now) = signed_charter(session, 0).await else { continue };
+            if now.statement == *round.text() {
+                round.add(&now)?;
+                applied.signers = round.signers();
+                return Ok(true);
+            } else if now.statement.epoch >= round.text().epoch {
+                return Err(Failure::local(
+                    LocalReason::WaitTimedOut,
+                    "another amendment has taken effect",
+                )
+                .help("get the current file, and repeat this command"));
+            }
+        }
+        applied.signers = round.signers();
+        Box::pin(check_certifiable(&Delivery { charter: round.signed(), ..*delivery }, new))
+            .await?;
+        Box::pin(round.submit(session)).await?;
+        applied.changed = true;
+        Ok(true)
+    }
+}
+
+/// Returns the short names of the caller's keys, sorted.
+fn names(delivery: &Delivery<'_>) -> Vec<String> {
+    let names = delivery.signers.iter().map(|it| last(it.name().as_str()).to_owned());
+    Vec::from_iter(BTreeSet::from_iter(names))
+}
+
+/// Says how the text that `other` signers have passed on differs from the caller's `own`.
+fn differing(other: &Round<Charter>, own: &Charter) -> String {
+    let changes = Review::of(own, other.text(), &[]).changes;
+    let describe = |it: &Change| {
+        let [own, theirs] =
+            [&it.before, &it.after].map(|value| value.as_deref().unwrap_or("nothing"));
+        format!("{} is {theirs} there and {own} here", it.name)
+    };
+    // The name of a new log follows from everything else.
+    let causes = changes.iter().filter(|it| it.name != "origin" || changes.len() == 1);
+    let signers = Some(other.signers().join(", ")).filter(|it| !it.is_empty());
+    format!(
+        "{} signed another charter than your file yields, and signatures on the two do not add up: {}",
+        signers.as_deref().unwrap_or("others"),
+        Vec::from_iter(causes.map(describe)).join("; ")
+    )
+}
+
+/// Refuses to add a coordinator for which nobody has issued a certificate. It would count, and not run.
+async fn check_certifiable(delivery: &Delivery<'_>, new: &[&Applicant]) -> Result<(), Failure> {
+    let has_parties = delivery.charter.statement.has_parties();
+    // A party answers for its own hosts, and has signed. A file has no room for certificates.
+    if delivery.authority.is_some() || delivery.own_ca || delivery.folder.is_some() || has_parties {
+        return Ok(());
+    }
+    let prepared = delivery.prepared().await?;
+    let is_lacking = |it: &&&Applicant| {
+        it.request.coordinator().is_some()
+            && prepared.iter().all(|(request, _)| *request != it.fingerprint())
+    };
+    new.iter().find(is_lacking).map_or(Ok(()), |host| {
+        Err(Failure::config(format!(
+            "the amendment has its signatures, but is not submitted: nobody has issued the certificate \
+             of the new coordinator on {}",
+            host.name
+        ))
+        .help("have the operator with ca.key run `quorate apply`; or add --authority DIR, or --own-ca"))
+    })
+}
