@@ -1,32 +1,32 @@
-//! `quorate init`: for a guarded cluster, creates a charter, keys, and one directory per coordinator,
-//! agent and operator. Without one, it writes only the file for `quorate up`.
+//! `quorate init` writes `quorate.toml`. For a guarded cluster without `--as`, it also creates a charter,
+//! all keys, and one directory per coordinator, agent and operator.
 
-pub(super) mod cluster;
+mod cluster;
+mod file;
 mod input;
 mod local;
-pub(super) mod record;
 mod system;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use clap::Args;
-use quorate_attest::id::NetworkName;
+use clap::{ArgGroup, Args};
+use quorate_attest::id::{MemberId, NetworkName};
 use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
-    Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
+    Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, Written, addresses,
     check_network, coordinator_threshold, faults_default, hosts_in_common, hosts_in_order,
     parse_host, warning_lines, write,
 };
+use quorate_ops::description::FILE;
 use quorate_ops::failure::Failure;
-use quorate_ops::tls;
+use quorate_ops::{files, tls};
 use quorate_proto::shell;
 use quorate_systems as systems;
 use quorate_systems::system_file::SystemFile;
 use serde::Serialize;
 
 use self::cluster::{ClusterArgs, OptionalCluster};
-use self::record::Record;
 use crate::args::parse_count;
 use crate::env::Env;
 use crate::exit::CommandResult;
@@ -35,16 +35,20 @@ use crate::output::{Paper, Tone, View};
 
 /// Arguments of `init`.
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("place").multiple(true).args(["dir", "name"]))]
 #[command(after_help = "\
 Examples:
   quorate init
   quorate init ./trial --action deploy=./deploy.sh --voters ana,ben
+  quorate init --as ana --network q.org --hosts a,b,c --cluster kv --adapter etcd --members a,b,c --watch
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate init ./q --network q.org --coordinators 4 --hosts a,b,c,d --cluster db --members n1,n2,n3
   quorate init ./db --network q.org --hosts a,b,c --cluster db --system galera --members a,b,c
   quorate init ./kv --network q.org --hosts a,b,c --cluster kv --adapter etcd --members n1,n2,n3
 
 Without --cluster, it writes only quorate.toml, from which `quorate up` starts a deployment on this machine.
+With --as, it writes only quorate.toml and your own key; `quorate up` and `quorate apply` do the rest.
+Otherwise it also makes every key on this machine, in a folder for each host and operator.
 With --system, or --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter cometbft and --cometbft-home, it gets what readings, restarts and bans need.
@@ -53,10 +57,16 @@ With etcd or a --system, --fence-agent lets a declaration prove that a lost host
 With --adapter nostr-file and --deny-list, or nostream or nip86 and --admin-secret, relays ban a flooder.
 With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
 The network name prefixes every identity; signatures are valid only within one network.
-init validates what it writes. It starts nothing and changes no existing file.")]
+init validates what it writes. It starts nothing, changes no existing file, and is safe to repeat.")]
 pub(crate) struct InitArgs {
-    /// The directory to create; without --cluster, it may exist [default: the working directory]
+    /// The directory to create; with --as or without --cluster, it may exist [default: the working directory]
     dir: Option<PathBuf>,
+    /// Your name among the operators. Every other key is then made where it is used
+    #[arg(long = "as", value_name = "NAME", requires = "cluster", conflicts_with = "actions")]
+    name: Option<MemberId>,
+    /// Take this OpenSSH public key as yours, and sign through ssh-agent
+    #[arg(long, value_name = "FILE", requires = "name")]
+    ssh_key: Option<PathBuf>,
     /// Prefix of all names in the deployment, such as example.org/prod; needed with --cluster
     /// [default: quorate.local/trial]
     #[arg(long, value_name = "NAME")]
@@ -113,6 +123,7 @@ struct Guarding {
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct InitView {
+    changed: bool,
     directory: PathBuf,
     origin: String,
     charter: String,
@@ -138,8 +149,9 @@ impl View for InitView {
             "{}, {} cosignatures per certificate, {} Byzantine faults tolerated",
             self.coordinators, self.threshold, self.faults
         );
+        let state = if self.changed { "" } else { " (unchanged)" };
         paper.facts(&[
-            ("directory", self.directory.display().to_string()),
+            ("directory", format!("{}{state}", self.directory.display())),
             ("origin", self.origin.clone()),
             ("charter", self.charter.clone()),
             ("coordinators", safety),
@@ -168,9 +180,10 @@ impl View for InitView {
 
 /// Writes the directory of a guarded cluster, or else the file for `up`.
 pub(crate) fn run(mut args: InitArgs, env: &Env) -> CommandResult {
-    // The parser lets --cluster come only with the other two.
-    match (args.guarded.0.take(), args.dir.clone(), args.network.clone()) {
-        (Some(guarded), Some(dir), Some(network)) => {
+    // The parser lets --cluster come only with --network.
+    match (args.guarded.0.take(), args.network.clone()) {
+        (Some(guarded), Some(network)) => {
+            let dir = args.dir.clone().unwrap_or_else(|| ".".into());
             guard(Guarding { dir, network, guarded, common: args }, env)
         }
         _ => local::run(&args, env),
@@ -184,13 +197,23 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
     }
     let deployment = deployment(&args)?;
     input::check(&args, &deployment)?;
-    let written = write(&deployment, &args.dir)?;
-    let record = Record::new(&args.guarded, &agent_addresses(&deployment).unwrap_or_default())?;
-    record.write(&args.dir)?;
-    // Operators configure new hosts from it, while the directory with all keys stays offline.
-    for operator in &deployment.operators {
-        record.write(&args.dir.join("operators").join(operator))?;
+    if let Some(name) = &args.common.name {
+        return file::run(&args, &deployment, name, env);
     }
+    let sketch = || file::sketch(&args, &deployment, Some(&args.dir));
+    let changed = !sketch().is_ok_and(|it| it.is_like(&args.dir.join(FILE)));
+    let written = if changed {
+        let (written, sketch) = (write(&deployment, &args.dir)?, sketch()?);
+        // Operators get only their own folders, while the directory with all keys stays offline.
+        let own = deployment.operators.iter().map(|name| args.dir.join("operators").join(name));
+        for folder in own.chain([args.dir.clone()]) {
+            file::copy_system(&args, &folder)?;
+            files::create(&folder.join(FILE), sketch.text().as_bytes())?;
+        }
+        written
+    } else {
+        Written::of(&files::read_charter(&args.dir.join("charter.leaf"))?, &deployment.cluster)
+    };
     let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
     warnings.extend(input::warnings(&args.common));
@@ -198,6 +221,7 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
     let is_complete = deployment.members.iter().all(|member| member.include.is_some())
         && systems::declaration(deployment.adapter.as_str()).is_some();
     let view = InitView {
+        changed,
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),
         coordinators: count,

@@ -49,7 +49,7 @@ impl FromStr for NamedMember {
     }
 }
 
-/// A guarded cluster, as `init` and `join` take it.
+/// A guarded cluster, as `init` and the file describe it.
 #[derive(Debug, Clone)]
 pub struct ClusterOptions {
     adapter: AdapterName,

@@ -3,7 +3,7 @@
 //! ```text
 //! config.toml                     contexts of the command line
 //! charter.leaf  ca.pem  ca.key    the root of trust; the authority of the TLS certificates
-//! cluster-NAME.toml               the cluster's flags, from which `join` configures new agents
+//! quorate.toml                    the description, for `up` on new hosts and for `apply`
 //! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
 //! reader/                         a read-only TLS identity, for monitoring
 //! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores,

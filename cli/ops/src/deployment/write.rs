@@ -40,6 +40,18 @@ pub struct Written {
     pub recovery: RecoveryTime,
 }
 
+impl Written {
+    /// Summarises the first `charter` of a deployment that guards `cluster`.
+    pub fn of(charter: &Charter, cluster: &ClusterId) -> Self {
+        Self {
+            origin: charter.origin.clone(),
+            charter: charter.id(),
+            warnings: charter.warnings(),
+            recovery: RecoveryTime::of(charter, cluster),
+        }
+    }
+}
+
 /// Writes `deployment` to `directory`, which must not exist.
 ///
 /// # Errors
@@ -152,12 +164,7 @@ impl Writer<'_> {
             }
         }
         self.member_certificates()?;
-        Ok(Written {
-            origin: charter.origin.clone(),
-            charter: charter.id(),
-            warnings: charter.warnings(),
-            recovery: RecoveryTime::of(&charter, &self.deployment.cluster),
-        })
+        Ok(Written::of(&charter, &self.deployment.cluster))
     }
 
     /// Writes the members' own authority and certificates, if their commands use them.

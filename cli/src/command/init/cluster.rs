@@ -1,22 +1,27 @@
 //! The flags that describe a guarded cluster.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::builder::ArgPredicate;
 use clap::{ArgMatches, Args, Command, FromArgMatches};
 use quorate_attest::id::{AdapterName, ClusterId};
-use quorate_member::profile::{Flags, MAKE_CERTIFICATES};
+use quorate_member::profile::MAKE_CERTIFICATES;
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
+use quorate_ops::description::{Sketch, options};
+use quorate_ops::failure::Failure;
 use quorate_systems as systems;
 use quorate_systems::system_file::{self, SystemFile};
+use toml::{Table, Value};
 
 use super::system::SystemArgs;
 
-/// A guarded cluster, as `init` and `join` take it.
+const CERTIFICATES: &str = "make_certificates";
+
+/// A guarded cluster, as `init` takes it.
 #[derive(Debug, Args)]
-pub(in crate::command) struct ClusterArgs {
+pub(super) struct ClusterArgs {
     /// Name of the guarded cluster
     #[arg(long, value_name = "NAME")]
     pub cluster: ClusterId,
@@ -29,12 +34,12 @@ pub(in crate::command) struct ClusterArgs {
         long,
         default_value = "process",
         value_name = "NAME",
-        default_value_if("system_file", ArgPredicate::IsPresent, system_file::NAME)
+        default_value_if("system", ArgPredicate::IsPresent, system_file::NAME)
     )]
     pub adapter: AdapterName,
     /// File that describes the guarded system in plain commands, or the name of a shipped one: consul,
     /// galera, mongodb or zookeeper
-    #[arg(long = "system", value_name = "FILE", conflicts_with = "adapter", group = "data",
+    #[arg(id = "system", long = "system", value_name = "FILE", conflicts_with = "adapter",
         value_parser = |name: &str| SystemFile::load(name).map(Arc::new))]
     pub system_file: Option<Arc<SystemFile>>,
     /// Health check of a member, repeatable; may contain {member} and {address} [default: the
@@ -49,27 +54,57 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long = "playbook", value_name = "FILE")]
     pub playbooks: Vec<PathBuf>,
     #[command(flatten)]
-    pub(super) system: SystemArgs,
+    keys: SystemArgs,
 }
 
 impl ClusterArgs {
     /// Turns on `--make-certificates` if the system has it, and no flag says how its members are reached
     /// or started. At a private address or a name in `--members`, the user's clients expect plain HTTP.
-    pub(in crate::command) fn secure_by_default(&mut self) {
-        let flags = Flags::new(&serde_json::json!(self.system));
+    pub(super) fn secure_by_default(&mut self) {
+        let flags = options::flags(&self.keys.0);
         let chosen = ["--unit", "--service", "--member-ca", "--peer-urls"];
         let addresses = || self.members.iter().filter_map(|member| member.address.as_deref());
-        self.system.make_certificates |= self.command.is_none()
+        let is_secured = self.command.is_none()
             && self.probe.is_empty()
             && (addresses().next().is_none() || addresses().any(is_public))
             && !flags.names().any(|flag| chosen.contains(&flag))
             && systems::profile(self.adapter.as_str())
                 .is_some_and(|system| system.flags.contains(&MAKE_CERTIFICATES));
+        if is_secured {
+            self.keys.0.insert(CERTIFICATES.to_owned(), true.into());
+        }
     }
 
     /// Returns whether the members get certificates from an authority of their own.
-    pub(in crate::command) const fn makes_certificates(&self) -> bool {
-        self.system.make_certificates
+    pub(super) fn makes_certificates(&self) -> bool {
+        self.keys.0.contains_key(CERTIFICATES)
+    }
+
+    /// Returns the table `[cluster.NAME]`. Playbooks below `home` get paths that start there.
+    pub(super) fn table(&self, home: Option<&Path>) -> Result<Table, Failure> {
+        let absolute =
+            |path: &Path| std::path::absolute(path).map_err(|why| Failure::file(path, why));
+        let (home, mut playbooks) = (home.map(absolute).transpose()?, Vec::new());
+        for path in &self.playbooks {
+            let path = absolute(path)?;
+            let short = home.as_ref().and_then(|home| path.strip_prefix(home).ok());
+            playbooks.push(short.unwrap_or(&path).to_string_lossy().into_owned());
+        }
+        let kind = match &self.system_file {
+            Some(file) => ("system", Some(Value::from(file.name.as_str()))),
+            None => ("adapter", Some(Value::from(self.adapter.as_str()))),
+        };
+        let list = |texts: Vec<String>| (!texts.is_empty()).then(|| Value::from(texts));
+        let general = [
+            kind,
+            ("members", Some(Sketch::members(&self.members))),
+            ("probe", list(self.probe.clone())),
+            ("command", self.command.as_deref().map(Value::from)),
+            ("playbooks", list(playbooks)),
+        ];
+        let mut table = self.keys.anchored()?;
+        table.extend(general.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))));
+        Ok(table)
     }
 
     /// Returns the options from which the members and playbooks follow.
@@ -78,7 +113,7 @@ impl ClusterArgs {
         options.probe.clone_from(&self.probe);
         options.command.clone_from(&self.command);
         options.playbooks.clone_from(&self.playbooks);
-        options.flags = Flags::new(&serde_json::json!(self.system));
+        options.flags = options::flags(&self.keys.0);
         options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster));
         options
     }
@@ -96,7 +131,7 @@ impl Args for OptionalCluster {
             if others.contains(argument.get_id()) {
                 argument
             } else if argument.get_id() == "cluster" {
-                argument.required(false).requires_all(["dir", "network", "members"])
+                argument.required(false).requires_all(["place", "network", "members"])
             } else {
                 argument.required(false).requires("cluster").conflicts_with("actions")
             }
