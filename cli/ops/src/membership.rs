@@ -14,8 +14,8 @@ mod record;
 mod seat;
 mod values;
 
-pub(crate) use self::applicants::knock;
 pub use self::applicants::{Applicant, applicants};
+pub(crate) use self::applicants::{among, knock};
 pub(crate) use self::deliver::grant_file;
 pub use self::deliver::{Delivered, Delivery};
 pub use self::difference::{Difference, admit, difference};

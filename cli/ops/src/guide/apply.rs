@@ -217,7 +217,7 @@ impl Apply<'_> {
         if entry.take_grant(&doors, &[], applied).await? {
             return Ok(true);
         }
-        if !is_running(file).await {
+        if !is_running(file, &doors).await {
             match membership::difference(file, None, &all)? {
                 Difference::Draft(draft) => {
                     applied.warnings.extend(draft.warnings);
@@ -269,7 +269,18 @@ impl Apply<'_> {
             self.signers(&session.context)?,
             membership::authority_folder(self.authority, &session.context),
         );
-        let (in_force, standing) = match Box::pin(read_standing(&session)).await {
+        let hosts = Vec::from_iter(&file.hosts);
+        let doors = membership::knock(file, &hosts).await;
+        let may_be_founding = applied.changed || !doors.is_empty();
+        let read = if may_be_founding && !is_running(file, &doors).await {
+            // The context may reach the coordinators at other addresses, so ask, but briefly.
+            let mut brief = options.clone();
+            brief.timeout = brief.timeout.min(pace::extend(CONNECT_WITHIN));
+            Box::pin(read_standing(&Session::open(&brief)?)).await
+        } else {
+            Box::pin(read_standing(&session)).await
+        };
+        let (in_force, standing) = match read {
             Ok(read) => read,
             Err(failure) if failure.kind == Exit::NoQuorum => {
                 let own = (&signers[..], authority.as_deref());
@@ -277,9 +288,8 @@ impl Apply<'_> {
             }
             Err(failure) => return Err(failure),
         };
-        let (all, doors) =
-            membership::applicants(file, file.hosts.iter(), Some(&standing), self.fingerprints)
-                .await?;
+        let all =
+            membership::among(file, &hosts, doors.requests(), Some(&standing), self.fingerprints)?;
         let delivery = Delivery {
             file,
             charter: &in_force,
@@ -420,11 +430,13 @@ async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing),
     Ok((in_force, standing))
 }
 
-/// Returns whether a coordinator of the file runs. A door listens only at the port for clients.
-async fn is_running(file: &DeploymentFile) -> bool {
+/// Returns whether something other than one of the `doors` listens where the file has a coordinator.
+async fn is_running(file: &DeploymentFile, doors: &Doors) -> bool {
     for own in file.coordinators() {
-        let connect = TcpStream::connect((own.host.as_str(), own.peer_port));
-        if matches!(tokio::time::timeout(pace::extend(CONNECT_WITHIN), connect).await, Ok(Ok(_))) {
+        let is_door = doors.requests().iter().any(|(at, _)| at.to_string() == own.client());
+        let connect = TcpStream::connect((own.host.as_str(), own.client_port));
+        let limit = pace::extend(CONNECT_WITHIN);
+        if !is_door && matches!(tokio::time::timeout(limit, connect).await, Ok(Ok(_))) {
             return true;
         }
     }

@@ -34,7 +34,7 @@ pub struct Trust {
 
 impl Trust {
     /// Verifies that `bytes` are these operators' answer to `request`.
-    pub(super) fn admit(&self, bytes: &[u8], request: &Request) -> Result<Admission, String> {
+    pub(crate) fn admit(&self, bytes: &[u8], request: &Request) -> Result<Admission, String> {
         let grant = Envelope::open(bytes)?;
         let signed = Signed::<Charter>::parse(grant.charter.as_bytes()).map_err(|it| chain(&it))?;
         let charter = &signed.statement;

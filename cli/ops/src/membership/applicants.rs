@@ -68,7 +68,7 @@ pub async fn applicants<'a>(
 }
 
 /// Does the work of [`applicants`] on what the `doors` have shown.
-pub(super) fn among(
+pub(crate) fn among(
     file: &DeploymentFile,
     hosts: &[&Host],
     doors: &[(HostPort, String)],

@@ -123,9 +123,12 @@ impl Seat {
     ) -> Result<(Newcomer, bool), Failure> {
         let operator = self.table(file)?;
         let is_mate = |it: &&Operator| it.party == operator.party && it.name != operator.name;
-        let is_first = !operator.vote_only
-            && operator.key.is_none()
-            && file.operators.iter().filter(is_mate).all(|it| it.key.is_none() || it.vote_only);
+        // Without a request, a mate has been admitted, and so the party has its authority.
+        let has_none = |it: &Operator| {
+            let request = it.request.as_ref().map(|line| line.request.authority_pem());
+            it.key.is_none() || request == Some(None)
+        };
+        let is_first = !operator.vote_only && file.operators.iter().filter(is_mate).all(has_none);
         let has_authority = is_first || authority.is_some() || self.authority().exists();
         let roles = Roles {
             operator: Some(self.name.clone()),
