@@ -30,7 +30,7 @@ pub use self::write::{Place, Sketch};
 use crate::deployment::{self, Addresses, HostPort};
 use crate::failure::Failure;
 use crate::files;
-use crate::join::{AgentRole, CoordinatorRole, MemberName, RequestLine, Roles};
+use crate::join::{AgentRole, CoordinatorRole, MemberName, RequestLine, Roles, Trust};
 
 /// The file's name.
 pub const FILE: &str = crate::session::LOCAL_FILE;
@@ -211,6 +211,20 @@ impl DeploymentFile {
         let port = address.is_some().then_some(host.agent_port);
         let agent = name.map(|member| AgentRole { member, address, port, program: None });
         Roles { coordinator, agent, ..Roles::default() }
+    }
+
+    /// Returns whom a newcomer of `party` believes.
+    pub fn trust(&self, party: Option<&Domain>) -> Trust {
+        let signers = self.operators.iter().filter(|it| !it.vote_only);
+        let own = self.operators.iter().filter(|it| it.party.as_ref() == party);
+        Trust {
+            network: self.network.clone(),
+            operators: signers.filter_map(|it| Some((it.key.clone()?, it.party.clone()))).collect(),
+            party: party.cloned(),
+            authority: own
+                .filter_map(|it| it.request.as_ref())
+                .find_map(|it| it.request.authority()),
+        }
     }
 
     /// Returns the name of the first action, with the keys of its `values` if it has that table.

@@ -170,6 +170,11 @@ impl Request {
         self.party.as_ref().map(|role| &role.name)
     }
 
+    /// Returns the certificate of its party's TLS authority, in DER.
+    pub(crate) fn authority(&self) -> Option<Vec<u8>> {
+        self.party.as_ref().map(|role| role.authority.clone()).filter(|der| !der.is_empty())
+    }
+
     /// Returns the certificate of its party's TLS authority, in PEM.
     pub fn authority_pem(&self) -> Option<String> {
         self.party.as_ref().map(|role| tls::certificate_pem(&role.authority))
