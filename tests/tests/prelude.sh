@@ -12,6 +12,7 @@ STOP_SIGNAL=KILL
 
 export ETCDCTL_API=3
 SHIPPED=$ROOT/deploy/playbooks
+TOML=prod/quorate.toml
 KEYS=(--key prod/operators/ana/key.pem --key prod/operators/ben/key.pem "--confirm=$NETWORK")
 # The background processes, which `stop_all` kills. A daemon's name is its folder.
 declare -A PIDS=()
@@ -66,6 +67,14 @@ follow() {
     for line in "${lines[@]}"; do eval "$line"; done
 }
 
+# Prints the TOML under one heading of a how-to, after applying the remaining arguments with sed.
+example() {
+    awk -v heading="## $2" '
+        /^## / { inside = $0 == heading }
+        /^```/ { block = $0 == "```toml"; print ""; next }
+        inside && block' "docs/how-to/$1.md" | sed -E -f <(printf '%s\n' "${@:3}") | cat -s
+}
+
 ## Writing a deployment
 
 # Prints the loopback address at an offset from PORT.
@@ -103,6 +112,58 @@ amend_first_charter() {
 
 # Allows many irreversible actions in a row.
 many_actions() { amend_first_charter '/^budget /s/ [0-9]+ [0-9]+ [0-9]+$/ 20 1000 0/'; }
+
+## Changing the membership
+
+# set_keys TABLE KEY=VALUE…: edits or adds a table of the deployment's file. An empty value removes its key.
+set_keys() {
+    local pair value
+    grep -qxF "[$1]" "$TOML" || printf '\n[%s]\n' "$1" >> "$TOML"
+    for pair in "${@:2}"; do
+        value=${pair#*=}
+        [[ $value =~ ^(true|false|[0-9]*|\[.*)$ ]] || value=\"$value\"
+        awk -v header="[$1]" -v key="${pair%%=*}" -v value="$value" '
+            /^\[/ { inside = $0 == header }
+            !inside || $1 != key
+            $0 == header && value != "" { print key " = " value }' "$TOML" > edited.toml
+        cat edited.toml > "$TOML"
+    done
+}
+
+# Removes these tables from the file, with those below them.
+drop_tables() {
+    local table
+    for table; do
+        awk -v table="[$table" '/^\[/ { inside = $0 == table "]" || index($0, table ".") == 1 } !inside' "$TOML" > edited.toml
+        cat edited.toml > "$TOML"
+    done
+}
+
+# These take a host of the file, the directory that stands for its machine, and options of `up`. They start nothing.
+up_into() { quorate up "$TOML" --host "$1" --into "$2" --no-start "${@:3}"; }
+ask_to_join() {
+    up_into "$@" -o json > up.json
+    set_keys "host.$1" "request=$(jq -er .request up.json)"
+}
+take_grant() { eventually holds '.request == null' up "$TOML" --host "$1" --into "$2" --no-start "${@:3}"; }
+
+# Amends the charter to match the file, with the keys of ana and ben.
+apply_file() { quorate apply "$TOML" "${KEYS[@]}" "$@"; }
+
+# Takes a new host from no key to complete folders.
+admit() {
+    ask_to_join "$@"
+    apply_file
+    take_grant "$1" "$2"
+}
+
+# Runs `apply` as the operator $1, on a machine without any other configuration. Its folder is then in ./$1.
+apply_as() {
+    local own=$1/.config/quorate/${NETWORK//\//_}/$1
+    mkdir -p "$1"
+    ln -sfn "${own#*/}/operator" "$1/operator"
+    XDG_CONFIG_HOME=$PWD/$1/.config env -u QUORATE_CONFIG quorate apply "$TOML" --as "$@"
+}
 
 ## Starting and stopping
 

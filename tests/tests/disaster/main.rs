@@ -7,7 +7,6 @@ mod backup;
 mod declare_dead;
 mod doctor;
 mod hosts;
-mod join;
 mod past;
 mod recover;
 mod shared_hosts;

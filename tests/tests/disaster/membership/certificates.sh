@@ -20,20 +20,16 @@ refused . etcdctl --endpoints "https://$(at 20)" --cacert prod/members-kv/ca.pem
 refused . secure_at 20 prod/reader get before
 quorate tls renew prod/agent-n?/member-tls "$CLIENT" --authority prod/members-kv
 says 'the loss' secure_at 22 "$CLIENT" get before
-stop prod/agent-n3
-rm -r prod/agent-n3
 
-follow replace-a-host 'Replace an agent' "s/10.0.0.9:2379/$(at 26)/" '/rejoin/d'
-is_public host3.request host3.grant
+move_n3
+mkdir grants
 mv prod/members-kv elsewhere
-says 'no certificate for the member n3' quorate join grant host3.request --deployment prod --own-ca
+says 'no certificate for the member n3' apply_file --own-ca --out grants/next.charter
 mv elsewhere prod/members-kv
-eventually reports n3 down
-quorate automation resume --reason 'n3 may rejoin'
-follow replace-a-host 'Replace an agent' '/rejoin/!d' 's/.*/eventually & -o json > proposal.json/'
-id=$(jq -r 'first(.. | .id? | strings)' proposal.json)
+is_public "$TOML" grants/n3.grant
+propose_rejoin
 for operator in ben chen; do
-    quorate vote approve "$id" --context "$operator" --confirm=kv --expect-answering 2 || true
+    quorate vote approve "$ID" --context "$operator" --confirm=kv --expect-answering 2 || true
 done
 eventually says 'the loss' secure_at 26 "$CLIENT" get before
 echo passed

@@ -1,11 +1,12 @@
-//! `quorate join`: coordinators, agents, operators and clusters join with keys of their own.
+//! Coordinators, agents, operators and clusters come and go by edits of `quorate.toml`, with keys of their own.
 //!
 //! Each test is a script in this folder, which runs the commands of the manual on real processes.
 
 use quorate_tests::manual;
 
 fn run(name: &str) {
-    manual::run_script(&[&format!("disaster/join/{name}")], "", "10m");
+    let test = format!("disaster/membership/{name}");
+    manual::run_script(&["disaster/membership/site", &test], "", "10m");
 }
 
 #[test]
@@ -19,7 +20,7 @@ fn the_frozen_request_grant_description_and_directory_still_open() {
 }
 
 #[test]
-fn a_later_grant_is_signed_or_else_needs_its_fingerprint() {
+fn a_later_grant_counts_only_as_an_operator_who_stays_has_signed_it() {
     run("signed");
 }
 
@@ -66,12 +67,12 @@ fn a_deployment_is_founded_without_a_private_key_leaving_its_host() {
 }
 
 #[test]
-fn parties_are_founded_and_a_host_takes_only_the_settings_that_its_owner_has_seen() {
+fn parties_are_founded_and_a_host_takes_only_the_settings_of_its_own_file() {
     run("parties");
 }
 
 #[test]
-fn separate_organisations_become_parties_unless_they_are_one_team() {
+fn parties_without_authorities_of_their_own_are_exported_and_grow() {
     run("organisations");
 }
 

@@ -9,17 +9,19 @@ stop prod/coordinator-{2,3} prod/agent-n{2,3}
 survivor=(--config prod/coordinator-1/coordinator.toml)
 quorate recover collect "${survivor[@]}" --agent-config prod/agent-n1/agent.toml --out collection
 quorate recover plan collection --reason 'two hosts lost' --out plan
-for operator in ana ben; do quorate recover sign plan --context "$operator" "--confirm=$NETWORK"; done
+for operator in ana ben; do quorate sign plan --context "$operator" "--confirm=$NETWORK"; done
 quorate recover apply plan "${survivor[@]}"
 eventually voters 1
 
-quorate join request host4 --network "$NETWORK" --coordinator "$(at 10)" --agent "n2=$(at 26)" \
-    --agent-port $((PORT + 14)) --out host4.request
-quorate join request host5 --network "$NETWORK" --coordinator "$(at 12)" --agent "n3=$(at 28)" \
-    --agent-port $((PORT + 15)) --out host5.request
-follow replace-a-coordinator 'Grow back to three' 's|host5.request|& --replace agent/n2,agent/n3|'
+set_keys host.n2 "coordinator=$((PORT + 10))" "agent_port=$((PORT + 14))"
+set_keys host.n3 "coordinator=$((PORT + 12))" "agent_port=$((PORT + 15))"
+set_keys cluster.kv.members "n2=$(at 26)" "n3=$(at 28)"
+ask_to_join n2 host4
+ask_to_join n3 host5
+apply_file
+take_grant n2 host4
+take_grant n3 host5
 for host in host4 host5; do
-    quorate join accept "$host" "$host.grant"
     start "$host/coordinator/coordinator.toml"
     start "$host/agent/agent.toml"
 done
