@@ -7,6 +7,7 @@ mod backup;
 mod declare_dead;
 mod doctor;
 mod hosts;
+mod membership;
 mod past;
 mod recover;
 mod shared_hosts;
