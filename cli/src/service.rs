@@ -29,6 +29,9 @@ const TASKS_END_WITHIN: Duration = Duration::from_secs(10);
 /// The most worker threads of each daemon. Even an idle thread costs CPU time, because `pace` samples it.
 const COORDINATOR_WORKERS_MAX: usize = 16;
 const AGENT_WORKERS_MAX: usize = 4;
+/// The way forward for a coordinator that has lost its store.
+const REPLACE: &str = "replace it under a new id and key: run `sudo quorate up --replace=coordinator` \
+                       here, and have the operators run `quorate apply`";
 
 /// The kind of deployment that a daemon belongs to. Demo keys must never sign for a real one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,32 +180,21 @@ impl Server {
 
     /// Builds the failure for a lost store. An older or empty store could make the coordinator vote
     /// or sign twice.
-    fn data_lost(
-        &self,
-        config: &quorate_coordinator::Config,
-        error: &dyn std::error::Error,
-    ) -> Failure {
+    fn data_lost(&self, error: &dyn std::error::Error) -> Failure {
         self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
             "check data_dir and that its volume is mounted. If the store is lost, keep this \
              coordinator stopped and never copy a store back: it could sign twice. While the others \
-             have a majority, {}. Without one, see `quorate recover --help`",
-            quorate_ops::join::replacement_steps(config)
+             have a majority, {REPLACE}. Without one, see `quorate recover --help`"
         ))
     }
 
     /// Builds the failure for a rolled-back disk, whose finding is saved in `record`.
-    fn rolled_back(
-        &self,
-        config: &quorate_coordinator::Config,
-        record: &Path,
-        why: &str,
-    ) -> Failure {
+    fn rolled_back(&self, record: &Path, why: &str) -> Failure {
         self.failed(why).help(format!(
             "if the current data directory still exists and this copy never took part, put it \
-             back. Otherwise keep this coordinator stopped. While the others have a majority, {}. \
-             Without one, see `quorate recover --help`. Only if this disk was never restored, the \
-             reporting coordinator is faulty: stop that one, delete {}, and start again",
-            quorate_ops::join::replacement_steps(config),
+             back. Otherwise keep this coordinator stopped. While the others have a majority, \
+             {REPLACE}. Without one, see `quorate recover --help`. Only if this disk was never \
+             restored, the reporting coordinator is faulty: stop that one, delete {}, and start again",
             record.display()
         ))
     }
@@ -213,7 +205,7 @@ impl Server {
             return self.failed("there is no such directory").help(
                 "check data_dir in the configuration; `quorate init` creates it. Never start \
                      with an empty directory instead: the daemon would forget what it has signed. \
-                     If the disk is lost, see `quorate join --help`",
+                     If the disk is lost, see `quorate up --help` for --replace",
             );
         }
         self.failed(&chain(error))
@@ -318,11 +310,11 @@ async fn serve(
             return Ok(None);
         }
         Some(Err(error)) if error.is_data_lost() || !loaded.data_dir.exists() => {
-            return Err(server.data_lost(loaded, &error));
+            return Err(server.data_lost(&error));
         }
         Some(Err(error)) if error.is_in_use() => return Err(server.in_use()),
         Some(Err(error)) if matches!(error, StartError::RolledBack(_)) || record.exists() => {
-            return Err(server.rolled_back(loaded, &record, &chain(&error)));
+            return Err(server.rolled_back(&record, &chain(&error)));
         }
         Some(Err(error)) => return Err(server.not_started(&error)),
     };
@@ -346,7 +338,7 @@ async fn serve(
         fault = running.faulted() => {
             let message = format!("this replica stopped: {fault}");
             if record.exists() {
-                return Err(server.rolled_back(loaded, &record, &message));
+                return Err(server.rolled_back(&record, &message));
             }
             return Err(Failure::local(LocalReason::ServerFailed, message)
                 .help("repair the disk, then start it again"));

@@ -5,7 +5,7 @@ use std::io;
 use super::hosts::Machine;
 use super::{Host, Result, Site, failed, process};
 
-/// The ports on which `init` and `join` let coordinators and agents listen.
+/// The ports on which `init` and `up` let coordinators and agents listen.
 const QUORATE_PORTS: &str = "7700-7749";
 
 /// Returns the routing rules that drop all of a host's TCP (6) and UDP (17) traffic but Quorate's.

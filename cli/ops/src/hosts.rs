@@ -117,7 +117,7 @@ impl PermitSigner<'_> {
                      old hosts go on could form a second cluster"
                 );
                 return Err(Failure::local(LocalReason::WouldEquivocate, message).with("incarnation", new).help(
-                    "if that recovery was applied, replace the old hosts with `quorate join request`; \
+                    "if that recovery was applied, replace the old hosts with `quorate up --replace`; \
                      if it was aborted, add --abort FILE from `quorate recover abort --out FILE`; if \
                      its survivor is destroyed, add --survivor-destroyed",
                 ));

@@ -1,4 +1,4 @@
-//! `quorate coordinator`: runs a coordinator, creates its stores, or has it ignore a peer.
+//! `quorate coordinator`: runs a coordinator, or has it ignore a peer.
 
 use std::path::PathBuf;
 
@@ -22,15 +22,6 @@ Examples:
 SIGHUP reloads log_level and the TLS files. Other settings need a restart.
 QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
-    /// Create the empty stores of a coordinator that you configured by hand, for a key that is new
-    #[command(after_help = "\
-Examples:
-  quorate coordinator init
-  quorate coordinator init --config /etc/quorate/coordinator/coordinator.toml
-
-The key must come from `key generate --purpose cosign`, and gets stores only once. The configured
-charter must list it. `quorate join` does all of this for you.")]
-    Init(InitArgs),
     /// Have this host's coordinator exchange no Raft message with another one, to remove a leader
     #[command(after_help = "\
 Examples:
@@ -56,14 +47,6 @@ pub(crate) struct RunArgs {
     check: bool,
 }
 
-/// Arguments of `coordinator init`.
-#[derive(Debug, Args)]
-pub(crate) struct InitArgs {
-    /// Configuration file
-    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
-    config: PathBuf,
-}
-
 /// Arguments of `coordinator ignore`.
 #[derive(Debug, Args)]
 pub(crate) struct IgnoreArgs {
@@ -80,10 +63,6 @@ pub(crate) struct IgnoreArgs {
 
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
-        Verb::Init(args) => {
-            quorate_ops::join::create_store(&args.config)?;
-            service::check::coordinator(&args.config, env.printer)
-        }
         Verb::Ignore(args) => service::ignore::run(&args.config, args.id, args.undo, env.printer),
         Verb::Run(args) if args.check => service::check::coordinator(&args.config, env.printer),
         Verb::Run(args) => {

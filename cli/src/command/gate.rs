@@ -389,7 +389,7 @@ fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
 }
 
 /// The next step for a host whose key the charter does not list.
-const NEW_KEY: &str = "give the host a new key with `quorate join request`, or after a restore run \
+const NEW_KEY: &str = "give the host a new key with `quorate up --replace`, or after a restore run \
                        `quorate recover settle`";
 /// The next step while a settlement is open.
 const SETTLE: &str = "operators run `quorate recover settle`";
@@ -502,7 +502,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         )),
         Refusal::Replaced { .. } => closed("replaced", &words).help(
             "leave the member stopped here. To use this host again, give it a new key with \
-             `quorate join request`; after a change of key on this host, restart its agent",
+             `quorate up --replace`; after a change of key on this host, restart its agent",
         ),
         Refusal::Unlisted { .. } => closed("unlisted", &words).help(NEW_KEY),
         Refusal::Unsettled { .. } => closed("unsettled", &words).help(SETTLE),

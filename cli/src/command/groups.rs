@@ -13,7 +13,7 @@ const GROUPS: [(&str, &str); 4] = [
          override automation permit hosts",
     ),
     ("Inspect", "doctor board decision incident evidence budget log playbook help"),
-    ("Set up", "demo init up apply down system join coordinator agent gate notify completions man"),
+    ("Set up", "demo init up apply down system coordinator agent gate notify completions man"),
     ("Maintain", "charter upgrade key tls quorum data drill backup restore recover"),
 ];
 /// The width of the column of names, and of a line.

@@ -1,4 +1,4 @@
-//! `quorate key`: generates, imports, shows, rotates and revokes keys. Secret keys are never printed.
+//! `quorate key`: generates, imports, shows and rotates keys. Secret keys are never printed.
 
 use std::path::{Path, PathBuf};
 
@@ -41,12 +41,6 @@ Examples:
   quorate key rotate operator/ana --new ana-2.pem.vkey > next.charter
   quorate key rotate agent/n1 --new vote-2.pem.vkey --key ana.pem --key ben.pem")]
     Rotate(RotateArgs),
-    /// Remove an operator's or agent's key: print a charter to sign, or with --key submit it
-    #[command(after_help = "\
-Examples:
-  quorate key revoke operator/chen > next.charter
-  quorate key revoke operator/chen --key ana.pem --key ben.pem")]
-    Revoke(RevokeArgs),
 }
 
 /// The purpose of a key. Each key has exactly one.
@@ -113,15 +107,6 @@ pub(crate) struct RotateArgs {
     drafting: DraftArgs,
 }
 
-/// Arguments of `key revoke`.
-#[derive(Debug, Args)]
-pub(crate) struct RevokeArgs {
-    /// The key to remove: operator/ID, agent/ID or its full name
-    name: String,
-    #[command(flatten)]
-    drafting: DraftArgs,
-}
-
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct KeyView {
@@ -172,14 +157,11 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
             let new = public_key(&args.new)?;
             if new.name().as_str().rsplit('/').nth(1) == Some("agent") {
                 env.printer.explain(
-                    "A rotation records that the host stays the same. For another machine, use \
-                     `quorate join request` and `join approve --replace` instead.",
+                    "A rotation records that the host stays the same. For another machine, run \
+                     `quorate up` there and `quorate apply` instead.",
                 );
             }
             block_on(args.drafting.run(|old| amendment::rotate_key(old, &args.name, &new), env))
-        }
-        Verb::Revoke(args) => {
-            block_on(args.drafting.run(|old| amendment::revoke_key(old, &args.name), env))
         }
     }
 }
@@ -189,9 +171,6 @@ fn generate(args: &GenerateArgs, env: &Env) -> CommandResult {
         Failure::usage(format!("--name {}: {error}", args.name)).with("field", "name")
     })?;
     let key = files::generate_key(&args.out, name, args.purpose.key_type())?;
-    if key.key_type() == KeyType::Cosignature {
-        quorate_platform::key_file::mark_unused(&args.out)?;
-    }
     env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
     env.printer.say("The .vkey line is the public key; add it to the charter.");
     Ok(Exit::Ok)

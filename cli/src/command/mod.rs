@@ -26,7 +26,6 @@ mod help;
 mod hosts;
 mod incident;
 mod init;
-mod join;
 mod key;
 mod log;
 mod man;
@@ -75,9 +74,6 @@ pub(crate) enum Command {
     /// Arm or start a guarded cluster, or test a system's disaster recovery
     #[command(subcommand)]
     System(system::Verb),
-    /// Add or replace coordinators, agents, operators and clusters, with keys made on their hosts
-    #[command(subcommand)]
-    Join(join::Verb),
     /// Run a coordinator
     #[command(subcommand)]
     Coordinator(coordinator::Verb),
@@ -144,10 +140,10 @@ pub(crate) enum Command {
     Charter(charter::Verb),
     /// Raise the rules to the newest version; each operator runs this once the daemons are upgraded
     Upgrade(charter::upgrade::UpgradeArgs),
-    /// List, add and remove coordinators, and transfer leadership
+    /// List the coordinators, and transfer leadership
     #[command(subcommand)]
     Quorum(quorum::Verb),
-    /// Generate, import, show, rotate and revoke signing keys
+    /// Generate, import, show and rotate signing keys
     #[command(subcommand)]
     Key(key::Verb),
     /// Request, issue, install and renew TLS certificates, and replace their authority
@@ -240,7 +236,6 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Apply(args) => block_on(Box::pin(apply::run(args, &env))),
         Command::Down(args) => block_on(up::down(args, &env)),
         Command::System(verb) => system::run(verb, &env),
-        Command::Join(verb) => join::run(verb, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
         Command::Demo(args) => demo::run(args, &env),
         Command::Coordinator(verb) => coordinator::run(verb, &env),

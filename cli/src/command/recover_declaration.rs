@@ -95,10 +95,7 @@ pub(super) async fn open(
         return Ok(exit);
     }
     env.printer.explain("Next, on each new or wiped host:");
-    let network = &plan.charter().origin.network;
-    let request = shell::quorate("join request").argument("DIR").option("--network", network);
-    let request = request.option("--coordinator", "HOST").option("--agent", "MEMBER=HOST:PORT");
-    env.printer.explain(format!("  {request}"));
+    env.printer.explain("  sudo quorate up  # the operators then run `quorate apply`");
     env.printer
         .explain(format!("Once they run, `{status}` prints the steps that rejoin the members."));
     Ok(exit)

@@ -103,7 +103,7 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
         env.printer.print(&Step { result: listing, next_steps: Vec::new() })?;
         env.printer.explain(
             "If `quorate status` still shows an open settlement, add that agent with --agent or \
-             --agent-state; if its account is false, revoke its key with `quorate key revoke`.",
+             --agent-state; if its account is false, remove its host with `quorate apply`.",
         );
         return Ok(Exit::Ok);
     };

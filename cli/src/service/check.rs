@@ -35,7 +35,7 @@ pub(crate) fn coordinator(config: &Path, printer: Printer) -> CommandResult {
     let server = Server::coordinator(&loaded);
     Coordinator::check(&loaded).map_err(|error| {
         if matches!(error, CheckError::Store(_)) {
-            server.data_lost(&loaded, &error)
+            server.data_lost(&error)
         } else {
             invalid(config, &error)
         }

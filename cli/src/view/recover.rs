@@ -244,7 +244,7 @@ impl View for Verified {
         let unsettled = self.agents_unsettled.iter().map(|agent| last(agent).to_owned());
         OpenSettlement::of(unsettled.collect()).iter().for_each(|open| open.draw(paper));
         if self.coordinators.len() < 3 {
-            let advice = "these coordinators tolerate no failure; add more with `quorate join`";
+            let advice = "these coordinators tolerate no failure; add more with `quorate apply`";
             warn(paper, &[advice.to_owned()]);
         }
     }

@@ -1,4 +1,4 @@
-//! Drafts that rotate or revoke the signing key of an operator or agent.
+//! Drafts that rotate the signing key of an operator or agent.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
@@ -46,35 +46,6 @@ pub fn rotate_key(charter: &Charter, name: &str, new: &VerifierKey) -> Result<Ch
     finish(&draft)
 }
 
-/// Returns the next charter, without the operator or agent `name`. An agent's member stays.
-///
-/// # Errors
-/// The charter has no such operator or agent, or too few voters would remain.
-pub fn revoke_key(charter: &Charter, name: &str) -> Result<Charter, Failure> {
-    let name = holder(charter, name)?;
-    let mut draft = next(charter)?;
-    draft.operator.retain(|line| *line.key.name() != name);
-    draft.agent.retain(|line| *line.key.name() != name);
-    draft.drop_unused_party_rules();
-    let rotate = format!("quorate key rotate {name} --new FILE.vkey");
-    let help = if charter.agent(&name).is_some() {
-        format!(
-            "for another machine, use `quorate join request` there and `join approve --replace`; \
-             for a new key on the same host: {rotate}"
-        )
-    } else if let Some(party) = charter.party_of(&name) {
-        format!(
-            "replace it with `{rotate}`, or remove its party: quorate join approve --remove party/{party}"
-        )
-    } else {
-        format!("replace it in one step: {rotate}")
-    };
-    finish(&draft).map_err(|failure| {
-        Failure::usage(format!("cannot revoke {name} without a replacement: {}", failure.message))
-            .help(help)
-    })
-}
-
 /// Resolves `name` to an operator or agent of `charter`.
 fn holder(charter: &Charter, name: &str) -> Result<KeyName, Failure> {
     let full = format!("{}/{name}", charter.origin.network);
@@ -86,7 +57,7 @@ fn holder(charter: &Charter, name: &str) -> Result<KeyName, Failure> {
     if charter.coordinator.iter().any(|key| is_named(&key)) {
         let message = format!("{name} is a coordinator, whose key is bound to its stores");
         return Err(Failure::usage(message).help(
-            "replace the coordinator: `quorate join request`, then `join approve --replace`",
+            "replace it: `sudo quorate up --replace=coordinator` on its host, then `quorate apply`",
         ));
     }
     let message = format!("the charter of epoch {} has no operator or agent {name}", charter.epoch);

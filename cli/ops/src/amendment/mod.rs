@@ -18,7 +18,7 @@ use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
 
 pub use fleet::scale_global_budget;
-pub use keys::{revoke_key, rotate_key};
+pub use keys::rotate_key;
 pub use parties::describe_parties;
 pub use review::{Change, Review};
 pub use risk::failing_over;

@@ -98,7 +98,7 @@ fn check(plan: &IncarnationPlan, host: &Host) -> Result<(), Failure> {
     }
     if !plan.charter().coordinator.contains(host.signer.vkey()) {
         return Err(refused(format!("coordinator {id} with this key is not in the plan"))
-            .help("leave it suspended or stopped, and add a new one with `quorate join`"));
+            .help("leave it suspended or stopped, and add a new one with `quorate up --replace=coordinator`"));
     }
     host.check_not_committed()?;
     let new = &plan.incarnation().origin;

@@ -46,7 +46,7 @@ pub(crate) fn authority_certificate(directory: &Path) -> Result<Vec<u8>, Failure
     match certificates(&path).map_err(unusable)?.as_slice() {
         [only] if info(only, &path)?.is_authority => Ok(only.to_vec()),
         _ => Err(Failure::file(&path, "must hold exactly one certificate, that of an authority")
-            .help("name the folder `authority` that your party's first `join request` created")),
+            .help("name the folder `authority` that your party's first `quorate apply` created")),
     }
 }
 

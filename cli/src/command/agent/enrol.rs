@@ -130,7 +130,7 @@ fn check_not_replaced(config: &Config, charter: &Charter) -> Result<(), Failure>
         return Ok(());
     }
     Err(Failure::usage(format!("another host has replaced that of {}", config.file.display()))
-        .help("to use this host again, give it a new key with `quorate join request`"))
+        .help("to use this host again, give it a new key with `quorate up --replace`"))
 }
 
 /// Creates the journal and prints the command that enrols it.

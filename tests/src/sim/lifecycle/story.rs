@@ -229,8 +229,9 @@ impl Operators {
         self.world.event("revocation", &host.name);
         self.take(&host).await;
         let name = self.world.key_name(host.member);
-        let draft = amendment::revoke_key(&self.charter.borrow(), name.as_str());
-        self.amend(draft.map_err(text)?).await?;
+        let mut draft = amendment::next(&self.charter.borrow()).map_err(text)?;
+        draft.agent.retain(|line| *line.key.name() != name);
+        self.amend(amendment::finish(&draft).map_err(text)?).await?;
         host.is_revoked.set(true);
         self.interlude().await?;
         self.move_from(&host).await
