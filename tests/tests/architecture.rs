@@ -124,8 +124,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("cli/src", "exit failpoint output view args env confirm service demo command"),
     (
         "cli/ops/src",
-        "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         upgrade deployment background door join description membership local proposal advice draft incarnation declare_dead hosts backup doctor \
+        "failure names clock files tls session mailbox signing permit amendment audit evidence checklist \
+         upgrade deployment background door join description membership settle local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (

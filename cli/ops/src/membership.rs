@@ -20,6 +20,7 @@ pub(crate) use self::deliver::grant_file;
 pub use self::deliver::{Delivered, Delivery};
 pub use self::difference::{Difference, admit, difference};
 pub use self::export::{Exported, export};
+pub(crate) use self::record::recorded_agents;
 pub use self::seat::{Seat, authority_folder, folders};
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use quorate_node::config::{Automation, Config};
+use quorate_ops::description::DeploymentFile;
 
 use crate::support::{RunOutput, quorate, text};
 
@@ -21,6 +22,7 @@ fn configured(adapter: &str, more: &[&str]) -> (serde_json::Value, Config) {
     let directory = tempfile::tempdir().expect("a directory");
     let said = serde_json::from_str(&init(directory.path(), adapter, more).good()).expect("JSON");
     let config = Config::load(&directory.path().join("prod/agent-n2/agent.toml"));
+    DeploymentFile::read(&directory.path().join("prod")).expect("the file is valid");
     (said, config.expect("the agent accepts it"))
 }
 
@@ -86,22 +88,7 @@ fn a_generated_etcd_is_open_to_the_network_only_at_given_private_addresses_and_w
 }
 
 #[test]
-fn an_added_etcd_gets_its_authority_and_one_that_is_described_again_stays_as_it_runs() {
-    let directory = tempfile::tempdir().expect("a directory");
-    init(directory.path(), "etcd", &[]).good();
-    let prod = directory.path().join("prod");
-    fs::remove_file(prod.join("cluster-kv.toml")).expect("the record");
-    for (cluster, is_new) in [("kv", false), ("db", true)] {
-        let words = ["join", "cluster", "--deployment", text(&prod), "--cluster", cluster];
-        quorate(&[&words[..], &["--adapter", "etcd", "--members", "n1,n2,n3"]].concat()).good();
-        let record = fs::read_to_string(prod.join(format!("cluster-{cluster}.toml")));
-        assert_eq!(record.expect("a record").contains("certificates = true"), is_new);
-        assert_eq!(prod.join(format!("members-{cluster}/client/tls.pem")).exists(), is_new);
-    }
-}
-
-#[test]
-fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_keeps_them() {
+fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_file_keeps_them() {
     let device =
         "--fence-agent /usr/sbin/fence_dummy --fence-option plug={member} --fence-option n3:plug=7";
     for system in ["--adapter=etcd", "--system=consul"] {
@@ -115,8 +102,8 @@ fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_kee
         let fence: serde_json::Value = config.adapter["fence"].clone().try_into().expect("a table");
         let plugs = ["n1", "n2", "n3"].map(|it| fence["devices"][it]["options"]["plug"].as_str());
         assert_eq!(plugs, [Some("n1"), None, Some("7")], "{system}");
-        // `join` configures a new host's agent from this file.
-        let record = fs::read_to_string(prod.join("cluster-kv.toml")).expect("the record");
+        // `up` configures a new host's agent from this file.
+        let record = fs::read_to_string(prod.join("quorate.toml")).expect("the file");
         assert!(record.contains("fence_dummy") && record.contains("n3:plug=7"), "{record}");
     }
 }
@@ -170,14 +157,17 @@ fn etcd_in_a_container_gets_commands_instead_of_a_process() {
 }
 
 #[test]
-fn the_record_has_the_newest_version_whatever_its_flags() {
-    for flags in [&[][..], &["--service", "docker"]] {
-        let directory = tempfile::tempdir().expect("a directory");
-        init(directory.path(), "etcd", flags).good();
-        let path = directory.path().join("prod/cluster-kv.toml");
-        let record = fs::read_to_string(path).expect("the record");
-        assert!(record.contains("quorate-cluster/v3"), "{record}");
-    }
+fn a_repeated_init_changes_nothing_and_other_flags_are_refused() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let run = |flags| {
+        let said = init(directory.path(), "etcd", flags).good();
+        serde_json::from_str::<serde_json::Value>(&said).expect("JSON")
+    };
+    let (first, mut second) = (run(&[]), run(&[]));
+    assert_eq!((&first["changed"], &second["changed"]), (&true.into(), &false.into()));
+    second["changed"] = true.into();
+    assert_eq!(first, second);
+    init(directory.path(), "etcd", &["--service", "docker"]).refused(1, "FILE_EXISTS");
 }
 
 #[test]

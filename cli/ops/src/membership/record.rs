@@ -1,5 +1,5 @@
-//! The keys of a guarded cluster as an earlier `init` recorded them: in `cluster-NAME.toml`, which only
-//! the export still reads, or in its `quorate.toml`.
+//! The keys of a guarded cluster as an earlier `init` recorded them: in `cluster-NAME.toml`, which is
+//! no longer written, or in its `quorate.toml`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -165,6 +165,14 @@ impl Record {
             self.table.iter_mut().filter(|(name, _)| KEYS.iter().any(|key| key.name == *name));
         options.filter_map(|(name, value)| Some((name.as_str(), value.as_array_mut()?)))
     }
+}
+
+/// Returns the listeners of the agents of `cluster`, as far as a file in `folders` has them.
+pub(crate) fn recorded_agents(
+    folders: &[PathBuf],
+    cluster: &ClusterId,
+) -> BTreeMap<MemberId, HostPort> {
+    Record::find(folders, cluster).ok().flatten().unwrap_or_default().agents
 }
 
 /// Returns the keys of a record's table `system`, which has some of them in tables of their own.

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 
-use quorate_attest::charter::{AgentLine, Charter};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::memory::Subject;
 use quorate_attest::preflight::printable;
@@ -22,7 +22,8 @@ use quorate_proto::names::last;
 
 use super::Unknown;
 use crate::failure::{Failure, chain};
-use crate::files::{self, AGENT_CONFIG};
+use crate::files::AGENT_CONFIG;
+use crate::membership;
 use crate::session::Context;
 
 /// Agents name their peers, which name theirs. Each round takes one time limit at most.
@@ -223,16 +224,18 @@ fn recorded(charter: &Charter) -> Candidates {
     all
 }
 
-/// Returns the addresses in each `cluster-NAME.toml`, which stays with the operators when the agents'
+/// Returns the addresses in the file that `init` wrote, which stays with the operators when the agents'
 /// folders move to their hosts.
 fn first_recorded(context: &Context, charter: &Charter) -> Candidates {
-    let address = |line: &AgentLine| {
-        let path = context.folder.as_ref()?.join(format!("cluster-{}.toml", line.cluster));
-        let record: toml::Table = files::read_edited(&path).ok()?.parse().ok()?;
-        let address = record.get("agents")?.get(line.member.as_str())?.as_str()?;
-        Some((last(line.key.name().as_str()).to_owned(), address.to_owned()))
-    };
-    charter.agent.iter().filter_map(address).collect()
+    let (folders, mut all) = (membership::folders(None, context), Vec::new());
+    for cluster in charter.agent.iter().map(|line| &line.cluster).collect::<BTreeSet<_>>() {
+        let addresses = membership::recorded_agents(&folders, cluster);
+        all.extend(charter.agents(cluster).filter_map(|line| {
+            let id = last(line.key.name().as_str()).to_owned();
+            Some((id, addresses.get(&line.member)?.to_string()))
+        }));
+    }
+    all
 }
 
 /// Returns the peers of the agent that is installed here, and of those in the folder from `init`.
