@@ -266,21 +266,20 @@ class Adoption:
             else:
                 await_advice("rejoin", host)
         if not self.system.fails_over:
-            Path("next-steps").write_text(ADMIN.show(DECLARE))
+            ADMIN.show(DECLARE)
         self.client.verify(present)
 
     def join(self) -> None:
-        """A new host at a lost one's address joins with the printed command, which also installs the agent."""
+        """A new host at a lost one's address joins with `quorate up`, which also installs the agent."""
         for host in (it for it in MEMBERS if not it.is_on()):
             Path(host.name).rename(f"{host.name}.lost")
             host.boot(self.system.packages)
             self.install_member(host)
-            command = re.findall(r"quorate declare-dead db --join .*", Path("next-steps").read_text())[-1]
-            command = command.replace("HOST:PORT", f"{host.name}:{self.system.port}")
+            host.run(f"cat > quorate.toml << 'END'\n{ADMIN.run('cat prod/quorate.toml')}\nEND")
             with ThreadPoolExecutor() as pool:
-                joined = pool.submit(host.show, f"{command} --confirm=db --wait=3m 2>&1 | tee joining")
-                request = eventually("a request", partial(host.run, r"grep -om 1 'quorate-request:\S*' joining"))
-                ADMIN.show(f"{DECLARE} --approve {request}")
+                joined = pool.submit(host.show, f"quorate up --host {host.name} --wait 2>&1 | tee joining")
+                find = r"grep -m 1 fingerprint joining | grep -o 'sha256:[0-9a-f]*'"
+                ADMIN.show(f"{DECLARE} --fingerprint {eventually('a fingerprint', partial(host.run, find)).strip()}")
                 joined.result()
             check_confinement(host, "quorate-agent", self.system.settings)
         await_health()

@@ -1,7 +1,7 @@
 //! Operators who run the page's command at a terminal, and then those that their screens name.
 //!
-//! They add only what no output can know: the answers to prompts, a new host's address and folder, and
-//! the request that it prints. Every command, prompt, pasted request and copied file is counted.
+//! They add only what no output can know: the answers to prompts, and a new host's name and folder. Every
+//! command and prompt is counted.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,8 +22,7 @@ use super::terminal::{Shown, Step, Terminal};
 pub(super) const NEW_HOSTS: &str = "serves. Still declared dead";
 /// The words with which it reports that nothing is left to do.
 pub(super) const DONE: &str = "serves, and has no dead member";
-/// The option for the new hosts' requests, as it is printed.
-pub(super) const APPROVE: &str = " --approve REQUEST";
+const UP: &str = "sudo quorate up";
 const GUIDE: &str = "quorate declare-dead ";
 const RESTORE: &str = "quorate data restore ";
 const POLL: Duration = Duration::from_millis(100);
@@ -35,8 +34,6 @@ pub(super) struct Effort {
     pub(super) commands: Vec<String>,
     /// The number of prompts on each machine.
     pub(super) prompts: BTreeMap<&'static str, usize>,
-    pub(super) copies: Vec<String>,
-    pub(super) pasted_requests: usize,
 }
 
 /// The operators of a site.
@@ -45,16 +42,16 @@ pub(super) struct Operators<'a> {
     /// Whether the third operator takes part too, which ends a veto window.
     all_vote: bool,
     effort: RefCell<Effort>,
-    /// The requests that the new hosts have printed.
-    requests: RefCell<BTreeSet<String>>,
+    /// The new hosts that have printed their fingerprints.
+    waiting: RefCell<BTreeSet<&'static str>>,
     last_line: RefCell<String>,
     have_attested: Cell<bool>,
 }
 
 impl<'a> Operators<'a> {
     pub(super) fn new(site: &'a Site, all_vote: bool) -> Self {
-        let (effort, requests, last_line, have_attested) = Default::default();
-        Self { site, all_vote, effort, requests, last_line, have_attested }
+        let (effort, waiting, last_line, have_attested) = Default::default();
+        Self { site, all_vote, effort, waiting, last_line, have_attested }
     }
 
     /// Returns whether any of them has given its word that a host is off.
@@ -126,7 +123,7 @@ impl<'a> Operators<'a> {
                     && (self.all_vote || name != OPERATORS[2])
             }
             Machine::Host(_) => {
-                step.command.starts_with(GUIDE) || step.command.starts_with("quorate agent hold ")
+                step.command == UP || step.command.starts_with("quorate agent hold ")
             }
         }
     }
@@ -139,6 +136,14 @@ impl<'a> Operators<'a> {
         goal: &str,
         printed: &UnboundedSender<Step>,
     ) -> Result<(Machine, Option<Vec<Step>>)> {
+        // An operator goes on once the new hosts wait.
+        let has_new_hosts = || self.effort.borrow().commands.iter().any(|it| it == UP);
+        while matches!(step.on, Machine::Operator(_))
+            && has_new_hosts()
+            && self.waiting.borrow().len() < LOST.len()
+        {
+            sleep(POLL).await;
+        }
         let mut after_goal: Option<Vec<Step>> = None;
         let read = |screen: &[String]| {
             if screen.last().is_some_and(|line| line.contains(goal)) {
@@ -165,13 +170,7 @@ impl<'a> Operators<'a> {
         mut read: impl FnMut(&[String]) -> Result<()>,
     ) -> Result<(bool, Vec<String>)> {
         let (site, name) = (self.site, step.on.name());
-        for file in &step.files {
-            while !site.carry(file, step.on)? {
-                sleep(POLL).await;
-            }
-            self.effort.borrow_mut().copies.push(format!("{file} to {name}"));
-        }
-        let typed = self.fill_in(step).await;
+        let typed = self.fill_in(step);
         self.effort.borrow_mut().commands.push(step.command.clone());
         site.note(&format!("{name}$ {typed}"))?;
         let mut terminal = Terminal::open(site.at_terminal(step.on, &typed))?;
@@ -180,8 +179,8 @@ impl<'a> Operators<'a> {
             match terminal.read().await? {
                 Shown::Line(line) => {
                     site.note(&format!("{name}| {line}"))?;
-                    if line.trim().starts_with("quorate-request:") {
-                        self.requests.borrow_mut().insert(line.trim().to_owned());
+                    if matches!(step.on, Machine::Host(_)) && line.contains("fingerprint") {
+                        self.waiting.borrow_mut().insert(name);
                     }
                     self.last_line.replace(line.clone());
                     screen.push(line);
@@ -200,26 +199,16 @@ impl<'a> Operators<'a> {
         }
     }
 
-    /// Replaces the placeholders and the standard paths in a step's command.
-    async fn fill_in(&self, Step { on, command, .. }: &Step) -> String {
+    /// Replaces the standard paths in a step's command.
+    fn fill_in(&self, Step { on, command, .. }: &Step) -> String {
         let site = self.site;
         match *on {
-            Machine::Host(at) if command.contains(" --join ") => {
-                let line = command.replace("HOST:PORT", &site.etcd.address(at));
-                let line = line.replace("HOST", &site.topology.host(at));
+            Machine::Host(at) if command == UP => {
                 let folder = shell::command([site.host(at).to_string_lossy()]);
-                format!("{line} --no-install --into {folder}")
+                format!("quorate up --host {} --into {folder}", MEMBERS[at])
             }
             Machine::Host(at) => {
                 command.replace(AGENT_CONFIG, &shell::command([site.agent_config(at)]))
-            }
-            Machine::Operator(_) if command.contains(APPROVE) => {
-                while self.requests.borrow().len() < LOST.len() {
-                    sleep(POLL).await;
-                }
-                let requests = Vec::from_iter(self.requests.borrow().clone());
-                self.effort.borrow_mut().pasted_requests += requests.len();
-                command.replace(APPROVE, &format!(" --approve {}", requests.join(",")))
             }
             Machine::Operator(_) => command.clone(),
         }

@@ -31,10 +31,6 @@ pub struct Figures {
     pub prompts: BTreeMap<&'static str, usize>,
     /// The same until the full size.
     pub full_size_prompts: BTreeMap<&'static str, usize>,
-    /// The files that the operators copied between machines.
-    pub copies: Vec<String>,
-    /// The number of times that an operator pasted the line that a new host printed.
-    pub pasted_requests: usize,
     /// This machine's load average over the last minute of the recovery.
     pub load_average: f64,
     /// The types of the notifications that asked for a person, from the first start to the full size.
@@ -90,8 +86,6 @@ pub struct Report {
     pub colocated_full_size_seconds: Option<f64>,
     /// Commands from the page until then.
     pub colocated_full_size_commands: Option<usize>,
-    /// Files that were copied between machines until then.
-    pub colocated_copies: Option<usize>,
     /// The most prompts that one operator answered before the first write, in any scenario.
     pub operator_prompts: Option<usize>,
     /// Seconds until three members vote again, in the other scenarios.
@@ -163,7 +157,6 @@ impl Report {
             colocated_full_size_commands: of(Scenario::Colocated)
                 .map(|one| one.full_size_commands.len())
                 .max(),
-            colocated_copies: of(Scenario::Colocated).map(|one| one.copies.len()).max(),
             operator_prompts: paged().flat_map(|one| one.prompts.values()).copied().max(),
             full_size_seconds: full_size(&[
                 Scenario::Attested,
@@ -211,7 +204,6 @@ impl Report {
             ("colocated_commands", count(self.colocated_commands), 2.0),
             ("colocated_full_size_seconds", self.colocated_full_size_seconds, 120.0),
             ("colocated_full_size_commands", count(self.colocated_full_size_commands), 6.0),
-            ("colocated_copies", count(self.colocated_copies), 0.0),
             ("operator_prompts", count(self.operator_prompts), 2.0),
             ("full_size_seconds", self.full_size_seconds, 296.0),
             ("restore_seconds", self.restore_seconds, 236.0),

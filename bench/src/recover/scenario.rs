@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use quorate_harness::s3::S3;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::operator::{APPROVE, DONE, NEW_HOSTS, Operators};
+use super::operator::{DONE, NEW_HOSTS, Operators};
 use super::receiver::{PAGE, RESOLVED};
 use super::report::{Figures, Run};
 use super::site::{CLUSTER, LOST, Layout, MEMBERS, Machine, Site};
@@ -210,8 +210,6 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         full_size_commands: effort.commands,
         prompts: first_effort.prompts,
         full_size_prompts: effort.prompts,
-        copies: effort.copies,
-        pasted_requests: effort.pasted_requests,
         load_average: load.split(' ').next().unwrap_or_default().parse()?,
         asking_notifications,
         keys_written: written.len(),
@@ -322,9 +320,6 @@ async fn grow_back(
     try_join_all(LOST.map(|at| prepare_host(plan, site, at))).await?;
     if plan.keeps_hosts() {
         next.retain(|step| step.on == Machine::ON_CALL);
-        for step in &mut next {
-            step.command = step.command.replace(APPROVE, "");
-        }
     }
     let full_size = async {
         until_full_size(site).await;
@@ -342,7 +337,8 @@ async fn prepare_host(plan: &Plan, site: &Site, at: usize) -> Result<()> {
         site.topology.set_connected(at, true)?;
     }
     if !plan.keeps_hosts() {
-        return site.replace_disk(at);
+        site.replace_disk(at)?;
+        return site.copy_from_init("quorate.toml", &site.host(at)).await;
     }
     if plan.scenario != Scenario::Stopped {
         site.start_agent(at)?;

@@ -186,7 +186,7 @@ impl Site {
         self.root.join(format!("host-{}", machine.name()))
     }
 
-    /// Gives each operator a machine with the charter, and only that operator's context and identity.
+    /// Gives each operator a machine with the charter and the file, and only that operator's context and identity.
     pub(super) async fn install_operators(&self) -> Result<()> {
         let contexts = std::fs::read_to_string(self.launcher.root.join("config.toml"))?;
         for name in OPERATORS {
@@ -195,6 +195,7 @@ impl Site {
             std::fs::create_dir_all(folder.join("operators"))?;
             self.copy_from_init(&identity, &folder.join(&identity)).await?;
             self.copy_from_init("charter.leaf", &folder).await?;
+            self.copy_from_init("quorate.toml", &folder).await?;
             if machine == Machine::ON_CALL {
                 self.copy_from_init("ca.key", &folder.join(&identity)).await?;
             }
@@ -207,16 +208,6 @@ impl Site {
             std::fs::write(folder.join("config.toml"), format!("default = \"{name}\"\n{own}\n"))?;
         }
         Ok(())
-    }
-
-    /// Copies the newest `file` of another machine to `target`. Returns whether there is one.
-    pub(super) fn carry(&self, file: &str, target: Machine) -> Result<bool> {
-        let all = (0..MEMBERS.len()).map(Machine::Host).chain(OPERATORS.map(Machine::Operator));
-        let paths = all.filter(|it| *it != target).map(|it| self.folder(it).join(file));
-        let dated = paths.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)));
-        let Some((_, source)) = dated.max() else { return Ok(false) };
-        std::fs::copy(source, self.folder(target).join(file))?;
-        Ok(true)
     }
 
     /// Builds the command that runs `line`, which begins with `quorate`, at a terminal of `machine`.

@@ -66,15 +66,13 @@ impl Terminal {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) on: Machine,
-    /// The files that must be copied there first.
-    pub(super) files: Vec<String>,
     pub(super) command: String,
 }
 
 impl Step {
     /// Returns the step in which the operator on call runs `command`.
     pub(super) fn on_call(command: &str) -> Self {
-        Self { on: Machine::ON_CALL, files: Vec::new(), command: command.to_owned() }
+        Self { on: Machine::ON_CALL, command: command.to_owned() }
     }
 
     /// Reads the step that ends `screen`: a heading that names a machine, a reason, and an indented
@@ -86,14 +84,14 @@ impl Step {
         let paragraph = screen.rsplit(String::is_empty).next().unwrap_or_default();
         let is_heading = |line: &String| line.starts_with("On ") || line.starts_with("As root on ");
         let start = paragraph.iter().rposition(is_heading).unwrap_or(paragraph.len());
-        let [heading, reason @ .., command] = &paragraph[start..] else { return Ok(None) };
-        let is_command = |line: &String| line.starts_with("  quorate ");
+        let [place, reason @ .., command] = &paragraph[start..] else { return Ok(None) };
+        let is_command =
+            |line: &String| line.starts_with("  quorate ") || line == "  sudo quorate up";
         let is_void = |line: &String| is_command(line) || line.contains("Only if it has stopped");
         if !is_command(command) || reason.iter().any(is_void) {
             return Ok(None);
         }
-        let (place, files) = heading.split_once(", with ").unwrap_or((heading.as_str(), ""));
-        let operator = OPERATORS.into_iter().find(|name| place == format!("On {name}'s machine"));
+        let operator = OPERATORS.into_iter().find(|name| *place == format!("On {name}'s machine"));
         let host = MEMBERS.iter().position(|name| place.ends_with(&format!("host of {name}")));
         let on = match operator.map(Machine::Operator).or(host.map(Machine::Host)) {
             Some(machine) => machine,
@@ -101,9 +99,7 @@ impl Step {
             None if place.contains("surviving") => bail!("a step needs the survivor: {command}"),
             None => return Ok(None),
         };
-        let files = files.trim_end_matches(" copied to the current directory");
-        let files = files.split_terminator(" and ").map(str::to_owned).collect();
-        Ok(Some(Self { on, files, command: command.trim().to_owned() }))
+        Ok(Some(Self { on, command: command.trim().to_owned() }))
     }
 }
 
@@ -116,11 +112,9 @@ mod tests {
     }
 
     #[test]
-    fn a_step_has_the_machine_and_the_files_of_its_heading() {
-        let text =
-            "On ben's machine, with a and b copied to the current directory\nRun:\n  quorate x";
-        let step = read(text).unwrap().unwrap();
-        assert_eq!((step.on, step.files.join(" ")), (Machine::Operator("ben"), "a b".to_owned()));
+    fn a_step_has_the_machine_of_its_heading() {
+        let step = read("On ben's machine\nRun:\n  quorate x").unwrap().unwrap();
+        assert_eq!(step.on, Machine::Operator("ben"));
         let step = read("On the new host of n3\n  quorate x").unwrap().unwrap();
         assert_eq!(step, Step { on: Machine::Host(2), ..Step::on_call("quorate x") });
         for other in ["\n  quorate x", "Only if it has stopped, run:\n  quorate x", "Run:"] {

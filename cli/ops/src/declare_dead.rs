@@ -3,8 +3,6 @@
 //! [`Quorum`] tells whether the coordinators can decide. If so, the planner's agenda
 //! has the next acts; otherwise [`crate::incarnation`] comes first.
 
-mod amendment;
 mod quorum;
 
-pub(crate) use self::amendment::changes_only_hosts;
 pub use self::quorum::Quorum;

@@ -5,22 +5,11 @@ pub(super) mod restore;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, Digest, NetworkName};
+use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
-use quorate_attest::signed::Signed;
-use quorate_ops::deployment::HostPort;
-use quorate_ops::failure::Failure;
-use quorate_ops::guide::console::Pending;
-use quorate_ops::guide::declare_dead::{self, Commands, GrowthOptions, Options};
-use quorate_ops::join::{Cluster, Grant, MemberName, NamedHost, Query, Request, Standing};
-use quorate_ops::session::Session;
-use quorate_proto::client::Endpoint;
+use quorate_ops::guide::declare_dead::{self, Options};
 
-use super::charter::{self, Submission};
-use super::join::approve::{DeploymentArg, GrantInputs};
-use super::join::newcomer::{parse_agent, parse_coordinator};
 use super::recover_declaration::parse_param;
 use crate::args::Confirmation;
 use crate::env::Env;
@@ -44,6 +33,8 @@ Two operators each run it once, on their own machines. It shows one screen, asks
 recovery until the cluster takes writes. It is safe to interrupt and to repeat. If the coordinators
 have lost their quorum too, the surviving one passes the plan between the operators. Without a
 network path to it, `quorate recover` does the same with files.
+
+To grow back, run `sudo quorate up` on each new host, and then this command again.
 
 A host that a fence device reports as off needs no attestation; this command powers nothing off. For
 any other, the survivor waits until an old permission to start has expired (64 s by default), unless
@@ -87,14 +78,19 @@ pub(crate) struct Args {
     /// A parameter of the declaration, such as work-ms=N
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param)]
     params: Vec<Param>,
-    /// Approve new hosts by the lines that they print, or by the fingerprints of lines that another
-    /// operator gives
-    #[arg(long, value_delimiter = ',', value_name = "REQUEST,…", conflicts_with = "join")]
-    approve: Vec<NamedHost>,
-    #[command(flatten)]
-    deployment: DeploymentArg,
+    /// Admit the new hosts that have printed these fingerprints; --confirm covers only named hosts
+    #[arg(
+        long = "fingerprint",
+        value_delimiter = ',',
+        value_name = "DIGEST,…",
+        help_heading = "New hosts"
+    )]
+    fingerprints: Vec<Digest>,
+    /// The directory with quorate.toml and ca.key [default: the current one, or the operator's own]
+    #[arg(long, value_name = "DIR", help_heading = "New hosts")]
+    deployment: Option<PathBuf>,
     /// Issue no certificates; the new hosts get theirs from your own authority
-    #[arg(long)]
+    #[arg(long, help_heading = "New hosts")]
     own_ca: bool,
     /// Make a plan of your own, instead of going on with the one that the survivor holds
     #[arg(long, help_heading = "Lost coordinators")]
@@ -108,45 +104,11 @@ pub(crate) struct Args {
     /// Attest that the survivors of a plan that this key signed before are destroyed
     #[arg(long, help_heading = "Lost coordinators")]
     survivor_destroyed: bool,
-    /// On a new host: its member, with the client address unless that is unchanged
-    #[arg(long, value_name = "MEMBER[=HOST:PORT]", value_parser = parse_agent,
-        conflicts_with = "suspend", requires = "from", help_heading = "New host")]
-    join: Option<(MemberName, Option<HostPort>)>,
-    /// The deployment's network, such as example.org/prod
-    #[arg(long, value_name = "NAME", requires = "join", help_heading = "New host")]
-    network: Option<NetworkName>,
-    /// Also run a coordinator at this address [default port: 7700]
-    #[arg(long, value_name = "HOST[:PORT]", value_parser = parse_coordinator, requires = "join",
-        help_heading = "New host")]
-    coordinator: Option<HostPort>,
-    /// The directory for the new keys and folders [default: quorate-MEMBER]
-    #[arg(long, value_name = "DIR", requires = "join", help_heading = "New host")]
-    into: Option<PathBuf>,
-    /// Fetch the grant from this coordinator, then install and start the daemons
-    #[arg(long, value_name = "ID=HOST:PORT", value_parser = parse_endpoint,
-        requires_all = ["join", "server_key", "pin"], help_heading = "New host")]
-    from: Vec<Endpoint>,
-    /// Trust only a coordinator whose TLS key has this digest, which the operator's run prints
-    #[arg(long, value_name = "DIGEST", requires = "from", help_heading = "New host")]
-    server_key: Vec<Digest>,
-    /// Accept only a grant from the deployment with this digest, which the operator's run prints
-    #[arg(long, value_name = "DIGEST", requires = "from", help_heading = "New host")]
-    pin: Option<Digest>,
-    /// Start the daemons in the background instead of installing services; implied without systemd
-    #[arg(long, requires = "from", help_heading = "New host")]
-    no_install: bool,
-}
-
-fn parse_endpoint(text: &str) -> Result<Endpoint, String> {
-    let parts = text.split_once('=').and_then(|(id, address)| Some((id.parse().ok()?, address)));
-    let (id, address) =
-        parts.ok_or("expected the coordinator's id and address, as in 1=10.0.0.1:7700")?;
-    Ok(Endpoint { id, address: address.parse::<HostPort>()?.to_string() })
 }
 
 pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
     let (options, inner) = (options(args), nested(env));
-    Box::pin(declare_dead::run(&options, env, &inner, &Nested { args, env: &inner })).await
+    Box::pin(declare_dead::run(&options, env, &inner)).await
 }
 
 /// Returns the environment of the steps.
@@ -174,49 +136,9 @@ fn options(args: &Args) -> Options {
         details: args.details,
         abort: args.abort.clone(),
         survivor_destroyed: args.survivor_destroyed,
-        join: args.join.clone(),
-        network: args.network.clone(),
-        coordinator: args.coordinator.clone(),
-        into: args.into.clone(),
-        growth: GrowthOptions {
-            approve: args.approve.clone(),
-            from: args.from.clone(),
-            server_keys: args.server_key.clone(),
-            pin: args.pin,
-            no_install: args.no_install,
-        },
+        fingerprints: args.fingerprints.clone(),
         confirm: args.confirmation.confirm.clone(),
         limit: args.wait.flatten().unwrap_or(WAIT_DEFAULT),
-        deployment: args.deployment.deployment.clone(),
-    }
-}
-
-/// The other commands, with the options that `declare-dead` passes on to them.
-struct Nested<'a> {
-    args: &'a Args,
-    env: &'a Env,
-}
-
-impl Commands for Nested<'_> {
-    fn describe(&self, query: &Query) -> Result<Cluster, Failure> {
-        self.args.deployment.describe(query, self.env)
-    }
-
-    fn issue_grants(
-        &self,
-        signed: &Signed<Charter>,
-        requests: &[Request],
-        standing: &Standing,
-        session: &Session,
-    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
-        let (deployment, own_ca) = (&self.args.deployment, self.args.own_ca);
-        let inputs = GrantInputs { deployment, own_ca, signed, env: self.env };
-        inputs.issue(requests, &standing.coordinators, Some(session))
-    }
-
-    fn amend<'a>(&'a self, old: &'a Charter, signed: &'a Signed<Charter>) -> Pending<'a, ()> {
-        Box::pin(async move {
-            charter::send(signed, &Submission::confirmed(old), None, self.env).await.map(drop)
-        })
+        deployment: args.deployment.clone(),
     }
 }

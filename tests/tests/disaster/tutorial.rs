@@ -38,15 +38,12 @@ fn every_command_of_the_tutorial_gives_its_documented_result() {
     // The build is this test's own, and its ports are free ones.
     let first = ports::block(9);
     let members = ports::block(8);
-    // The page's new coordinators listen at 20 and 30 above a base, and at the next port.
-    let joining = ports::block(12) - 20;
     let typed: Vec<String> = commands(&page)
         .into_iter()
         .filter(|command| !command.starts_with("cargo ") && !command.starts_with("export PATH"))
         .map(|command| {
             command.replace("quorate init ./prod", &format!("quorate init ./prod --port {first}"))
         })
-        .map(|command| command.replace("$((7800 ", &format!("$(({joining} ")))
         .map(|command| {
             (1..=3).fold(command, |command, n| {
                 command.replace(&format!(":79{n}0"), &format!(":{}", members + 2 * n))

@@ -1,14 +1,11 @@
 //! Checks that an operator can give a cluster new hosts after a loss, and that the old ones stay out.
 
-use std::path::Path;
-
 use quorate_attest::charter::Charter;
 
 use super::report::{Findings, Outcome};
 use crate::advice::ungated_hosts;
 use crate::amendment::guarded;
-use crate::files;
-use crate::join::materials::{AUTHORITY_KEY, find, record};
+use crate::membership::authority_folder;
 use crate::session::Context;
 
 /// Adds a note, and no warning: another operator may keep what this machine lacks.
@@ -19,28 +16,18 @@ pub(super) fn check(context: &Context, charter: &Charter, findings: &mut Finding
     if guarded(charter).next().is_none() {
         return;
     }
-    let mut missing = Vec::new();
-    for name in guarded(charter).map(|line| record(&line.name)) {
-        match find(&name, None, context) {
-            Some(folder) => missing.extend(missing_playbooks(&folder.join(name))),
-            None => missing.push(name),
-        }
-    }
-    if find(AUTHORITY_KEY, None, context).is_none() {
-        missing.push(format!("{AUTHORITY_KEY} (unless you use your own TLS authority)"));
-    }
-    let operator = if missing.is_empty() {
-        "this machine can issue their certificates and configuration".to_owned()
+    let operator = if authority_folder(None, context).is_some() {
+        "this machine can issue their certificates".to_owned()
     } else {
         format!(
-            "one approving operator needs {} from `quorate init`, which this machine lacks; {} is the place for such files",
-            missing.join(", "),
+            "one approving operator needs ca.key (unless you use your own TLS authority), which this \
+             machine lacks; {} is a place for it",
             own.display()
         )
     };
     let message = format!(
-        "new hosts need Quorate, the member's package and credentials, and the program of any exec \
-         sink; {operator}"
+        "new hosts need Quorate, the member's package and credentials, and quorate.toml with the \
+         secrets and programs that it names (`quorate apply --export` writes one); {operator}"
     );
     findings.note("regrowth", "deployment", message);
 }
@@ -51,16 +38,4 @@ pub(super) fn check_former_hosts(charter: &Charter, findings: &mut Findings) {
             findings.add(Outcome::Warning, "former-hosts", cluster.as_str(), fact, remedy);
         }
     }
-}
-
-/// Returns the playbooks that a cluster's description names, and that are not on this machine.
-fn missing_playbooks(record: &Path) -> Vec<String> {
-    let table = files::read_edited(record).ok().and_then(|text| text.parse::<toml::Table>().ok());
-    let Some(table) = table else { return vec![format!("a valid {}", record.display())] };
-    let paths = table.get("playbooks").and_then(toml::Value::as_array).into_iter().flatten();
-    paths
-        .filter_map(toml::Value::as_str)
-        .filter(|path| !Path::new(path).exists())
-        .map(str::to_owned)
-        .collect()
 }

@@ -24,9 +24,6 @@ pub enum Place {
     NewHost,
 }
 
-/// The words in a command that its reader has to replace.
-pub type Placeholders = &'static [&'static str];
-
 /// One command, and where to run it.
 #[derive(Debug, Serialize)]
 pub struct Next {
@@ -37,8 +34,6 @@ pub struct Next {
     pub name: Option<String>,
     /// Its purpose.
     pub why: String,
-    /// The words that the person must replace.
-    pub placeholders: Placeholders,
     /// The command, quoted for a shell.
     pub command: String,
     /// The same command as separate words.
@@ -65,7 +60,6 @@ impl Next {
             on,
             name: name.map(str::to_owned),
             why: why.to_owned(),
-            placeholders: &[],
             command: shell::command(&arguments),
             arguments,
             answers: Vec::new(),
@@ -100,8 +94,9 @@ impl Next {
         Self { command: renderer.command(operation), ..next }.optional(is_alternative || only_looks)
     }
 
-    pub(super) fn with_placeholders(self, placeholders: Placeholders) -> Self {
-        Self { placeholders, ..self }
+    pub(super) fn with_option(mut self, flag: &str, value: String) -> Self {
+        self.arguments.extend([flag.to_owned(), value]);
+        Self { command: shell::command(&self.arguments), ..self }
     }
 
     pub(super) fn answered(self, answers: Vec<String>) -> Self {

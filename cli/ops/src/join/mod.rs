@@ -24,7 +24,6 @@ mod newcomer;
 mod offer;
 mod own_settings;
 mod party_folder;
-pub(crate) mod pinned;
 mod prepared;
 mod remote;
 mod request;

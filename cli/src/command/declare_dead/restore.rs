@@ -8,7 +8,7 @@ use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_ops::guide::declare_dead::{RestoreOptions, Source, restore};
 
-use super::{Nested, nested, options};
+use super::{nested, options};
 use crate::args::Confirmation;
 use crate::command::recover_declaration::parse_param;
 use crate::env::Env;
@@ -98,5 +98,5 @@ pub(crate) async fn run(own: Args, env: &Env) -> CommandResult {
     };
     let chosen = RestoreOptions { source: own.source, member: own.member, again: own.again };
     let (asked, inner) = ((options(&args), chosen), nested(env));
-    Box::pin(restore(asked, env, &inner, &Nested { args: &args, env: &inner })).await
+    Box::pin(restore(asked, env, &inner)).await
 }

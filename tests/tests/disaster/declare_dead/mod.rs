@@ -92,8 +92,8 @@ fn mailboxes_pass_on_an_amendment_and_a_plan_for_two_survivors() {
 }
 
 #[test]
-#[ignore = "a minute; needs curl"]
-fn each_party_suspends_only_its_own_host_and_keeps_its_sinks() {
+#[ignore = "a minute"]
+fn each_party_suspends_only_its_own_host() {
     on_own_machines("parties");
 }
 
@@ -106,12 +106,6 @@ fn with_new_hosts(script: &str) {
         "",
         "15m",
     );
-}
-
-#[test]
-#[ignore = "three minutes; needs etcd, etcdctl and jq"]
-fn a_new_host_takes_no_command_that_only_one_operator_or_coordinator_has_chosen() {
-    with_new_hosts("pinned");
 }
 
 /// Runs a script on etcd with a FAKE fence device.
@@ -158,7 +152,7 @@ fn the_survivor_does_not_wait_once_each_operator_attests_that_the_hosts_stay_off
 
 #[test]
 #[ignore = "five minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
-fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
+fn shared_hosts_grow_back_to_three_members_in_seven_printed_commands() {
     let scripts = [
         "disaster/recover/shared/hosts",
         "disaster/declare_dead/printed",
@@ -166,12 +160,12 @@ fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
     ];
     let said = manual::run_script(&scripts, "", "20m");
     let typed: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("typed: ")).collect();
-    assert!((8..=12).contains(&typed.len()), "{typed:#?}");
+    assert!((5..=7).contains(&typed.len()), "{typed:#?}");
 }
 
 #[test]
 #[ignore = "three minutes; needs etcd, etcdctl and jq"]
-fn new_hosts_join_with_one_command_each_and_page_like_the_old_ones() {
+fn new_hosts_join_with_one_command_each_and_page_as_the_file_says() {
     with_new_hosts("regrow");
 }
 

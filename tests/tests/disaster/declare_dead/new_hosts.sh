@@ -3,7 +3,7 @@
 
 end_new_hosts() {
     local file
-    for file in new?/quorate-n?/{*.pid,agent/data/member.pid}; do end_process "$file" KILL || true; done
+    for file in new?/{*.pid,agent/data/member.pid}; do end_process "$file" KILL || true; done
 }
 trap 'stop_all; end_new_hosts' EXIT
 
@@ -21,8 +21,13 @@ lose_and_recover() {
     cp ana.log printed
 }
 
-# Prints the command for the new host of member number $1, at a new address.
-host_command() {
-    grep -E "^ +quorate declare-dead kv --join n$1=" printed |
-        sed "s/HOST:PORT/$(address $(($1 + 2)))/; s/HOST/$(at $((26 + 2 * $1)))/; s/\$/ --no-install --wait=3m/"
+# Gives the machine $1 ana's file, and runs the printed command there for the host $2, with any further options.
+up_on() {
+    grep -A 4 "On the new host of $2" printed | grep -x '  sudo quorate up' > /dev/null
+    mkdir -p "$1"
+    cp ana/quorate.toml "$1"
+    on_machine "$1" quorate up --host "$2" --into . "${@:3}"
 }
+
+# Like `up_on`. It leaves the host waiting, and prints its fingerprint.
+knock() { up_on "$@" --no-wait -o json | jq -er .fingerprint; }

@@ -1,42 +1,41 @@
 # shellcheck shell=bash
-# No operator's machine has the TLS authority's key. One new host gets its certificates from that authority
-# by their requests, and the other from an operator who fetches the key.
+# No operator's machine has the deployment's file, or the TLS authority's key. One new host gets its certificates
+# from that authority by their requests, and the other from an operator who fetches the key.
 
 found "$SHORT"
-mkdir vault new2 new3
+mkdir vault
 mv prod/ca.key prod/ca.pem vault
+rm prod/operators/*/quorate.toml
 separate_machines ana ben
 sleep 5
 lose_and_recover
-says 'One approving operator needs ca.key' cat printed
+says 'One of the operators needs ca.key' cat printed
+[ "$(grep -c '^coordinator = ' ana/quorate.toml)" = 3 ]
 GROW=(quorate declare-dead kv --confirm=kv --wait=3m)
 
-read -ra JOIN < <(host_command 2)
-begin new2 "${JOIN[@]}" --confirm
-LINE=$(eventually grep '^quorate-request:' new2.log)
-says 'has ca.key.*--deployment DIR.*--own-ca' on_machine ana "${GROW[@]}" --approve "$LINE" --no-wait
-for who in ana ben; do begin "$who" "${GROW[@]}" --approve "$LINE" --own-ca; done
-finish new2
-says 'Install its certificates.*quorate tls install quorate-n2/agent CERTIFICATE --ca CA' cat new2.log
+NAMED=(--fingerprint "$(knock new2 n2)")
+says 'has ca.key.*--deployment DIR.*--own-ca' on_machine ana "${GROW[@]}" "${NAMED[@]}" --no-wait
+for who in ana ben; do begin "$who" "${GROW[@]}" "${NAMED[@]}" --own-ca; done
+up_on new2 n2 --wait > said 2>&1 || true
+has 'quorate tls install [^ ]*agent CERTIFICATE --ca CA'
 for role in coordinator agent; do
-    quorate tls issue "new2/quorate-n2/$role/tls.csr" --authority vault --out "$role.pem"
-    on_machine new2 quorate tls install "quorate-n2/$role" "../$role.pem" --ca ../vault/ca.pem
+    quorate tls issue "new2/$role/tls.csr" --authority vault --out "$role.pem"
+    quorate tls install "new2/$role" "$role.pem" --ca vault/ca.pem
 done
-says 'now rejoin n2' on_machine new2 "${JOIN[@]}" --confirm
+up_on new2 n2
 finish ana ben
 cat ana.log ben.log
-holds_all 4
+holds_all 2
 
-read -ra JOIN < <(host_command 3)
-begin new3 "${JOIN[@]}" --confirm
-LINE=$(eventually grep '^quorate-request:' new3.log)
-begin ana "${GROW[@]}" --approve "$LINE"
-begin ben "${GROW[@]}" --approve "$LINE" --deployment ../vault
-finish new3 ana ben
+NAMED=(--fingerprint "$(knock new3 n3)")
+begin ana "${GROW[@]}" "${NAMED[@]}"
+begin ben "${GROW[@]}" "${NAMED[@]}" --deployment ../vault
+up_on new3 n3 --wait
+finish ana ben
 grep 'has no dead member' ana.log
 
-write 5 grown
-for n in 1 4 5; do holds_all "$n"; done
+write 3 grown
+for n in 1 2 3; do holds_all "$n"; done
 eventually has_two_followers
 audit
 echo passed

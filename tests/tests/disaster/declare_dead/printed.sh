@@ -19,7 +19,7 @@ type_at() {
 
 # Takes one step of a report, given as JSON.
 take() {
-    local on name machine words n
+    local on name machine words
     read -r on name < <(jq -r '"\(.on) \(.name // "ana")"' <<< "$1")
     case $on in
         operator) machine=$name ;;
@@ -31,14 +31,17 @@ take() {
     if jq -e .optional <<< "$1"; then return; fi
     mapfile -t words < <(jq -r '.arguments[], .answers[]' <<< "$1")
     if [ "$on" = new-host ]; then
-        n=${name#n}
-        words=("${words[@]/%HOST:PORT/$(address "$n")}")
-        words=("${words[@]/#HOST/$(at $((26 + 2 * n)))}")
-    fi
-    if [ "${words[2]}" = run ]; then
+        [ ! -e "$machine/quorate.toml" ] || return 0
         echo "typed: $machine ${words[*]}"
-        start "$machine/${words[4]}"
+        cp prod/quorate.toml "$machine"
+        (cd "$machine" && exec "${words[@]:1}" --host "$name" --into . --wait) >> "$machine.log" 2>&1 &
+        PIDS[$machine]=$!
+        eventually grep -q fingerprint "$machine.log"
     else
+        # The operators take the fingerprints from the new hosts' screens.
+        if [[ " ${words[*]} " != *' --fingerprint '* ]] && compgen -G 'new-*.log' > /dev/null; then
+            words+=(--fingerprint "$(grep -ohPm 1 'fingerprint\D*\Ksha256:\w+' new-*.log | paste -sd ,)")
+        fi
         type_at "$machine" "${words[@]}"
     fi
 }

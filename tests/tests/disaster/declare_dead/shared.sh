@@ -10,8 +10,8 @@ sleep 5
 power_off host2 host3
 rm -r host2 host3
 mkdir ana ben new-n2 new-n3
-# `stop_all` finds the members below these names.
-for n in 2 3; do ln -s "new-n$n/quorate-n$n" "host$n"; done
+end_new_hosts() { for file in new-n?/*.pid; do end_process "$file" KILL || true; done; }
+trap 'stop_all; end_new_hosts' EXIT
 
 type_at ana quorate declare-dead kv
 # shellcheck disable=SC2034 # The prelude uses it.

@@ -26,14 +26,13 @@ says "Only the plan's author" answering "$LINE --context ben" 'n3 n2 stays-off'
 says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$LINE"
 write 1 after
 
-for n in 2 3; do
-    says "n$n.request asks for" answering "$LINE --join n$n --network $NETWORK --coordinator $(at $((26 + 2 * n))) --into host$n"
-done
-says 'needs another signature' answering "$LINE" kv
+up_host() { quorate up prod/quorate.toml --host "n$1" --into "host$1" --no-start "${@:2}"; }
+for n in 2 3; do up_host "$n" --no-wait; done
+says 'fingerprint.*needs another signature' answering "$LINE" kv
 if has 'may still run on its former host'; then exit 1; fi
-says "The grant's fingerprint" answering "$LINE --context ben" kv
+says 'are admitted' answering "$LINE --context ben" kv
 for n in 2 3; do
-    says 'This host has joined' answering "$LINE --join n$n --into host$n"
+    up_host "$n" --wait
     boot "host$n"
 done
 eventually has_two_followers

@@ -104,7 +104,7 @@ impl Guide<'_> {
         if agenda.serves && !self.has_waited() {
             self.memory.rejoins = agenda.dead.iter().map(|it| format!("member:{it}")).collect();
         }
-        if let Some(turn) = Box::pin(self.approve_named(&charter, agenda)).await? {
+        if let Some(turn) = Box::pin(self.admit_hosts(&charter, agenda)).await? {
             return Ok(turn);
         }
         Box::pin(self.withdraw_spare(agenda, &charter)).await?;
@@ -309,7 +309,7 @@ impl Guide<'_> {
         charter: &Charter,
     ) -> Result<Turn, Failure> {
         let (needed, names) = (operators_needed(proposal), missing_operators(proposal));
-        let is_waiting = self.memory.has_second && self.reporter.waits();
+        let is_waiting = self.memory.growth.has_second && self.reporter.waits();
         let why = if is_waiting {
             self.reporter.resumes("asks for the vote")
         } else {
@@ -407,7 +407,7 @@ impl Guide<'_> {
             .any(|members| !members.is_empty())
         {
             let budget = self.budget_note().await;
-            return Box::pin(self.ask_for_hosts(charter, outlook, &budget)).await;
+            return Box::pin(self.ask_for_hosts(outlook, &budget)).await;
         }
         let has_acted = !self.memory.targets.is_empty();
         let is_whole = agenda.serves && agenda.dead.is_empty();
@@ -439,13 +439,11 @@ impl Guide<'_> {
             next.push(self.by_caller(&self.reporter.resumes("goes on")).optional(true));
             return self.reporter.hand_over(heading, next, Exit::Precondition).await;
         }
-        let join = shell::quorate("join request").argument("new");
-        let join =
-            join.option("--network", &charter.origin.network).option("--coordinator", "HOST");
         let are_few = charter.coordinators() < 3;
+        let few = "Fewer than three coordinators tolerate no failure. Give more hosts of quorate.toml a \
+                   `coordinator`, and run `sudo quorate up` on each. The operators then run:";
         if has_begun {
-            let why = "Fewer than three coordinators tolerate no failure. Add more:";
-            let add = Next::new(Place::NewHost, None, why, &join).with_placeholders(&["HOST"]);
+            let add = Next::new(Place::Operator, None, few, &shell::quorate("apply"));
             next.extend(are_few.then(|| add.optional(true)));
             let budget = self.budget_note().await;
             let summary =
@@ -455,7 +453,7 @@ impl Guide<'_> {
         let help = if has_advice {
             format!("{}; `quorate status` prints the next step", outlook.summary())
         } else if are_few {
-            format!("fewer than three coordinators tolerate no failure; on each new host: {join}")
+            format!("{few} quorate apply")
         } else {
             "`quorate doctor` checks that it could be recovered".to_owned()
         };

@@ -3,52 +3,46 @@
 //! Each turn derives the stage from the deployment and its mailboxes, and does what these keys can do.
 //! A run keeps nothing on its machine, so it can be interrupted, and repeated from any directory.
 
-mod approval;
+mod admission;
 mod attested;
 mod consent;
 mod coordinators;
 mod decisions;
 mod growth;
-mod new_host;
-mod online_host;
+mod materials;
 mod remote;
 mod reporter;
 mod restore;
 mod screen;
-mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{CharterId, ClusterId, KeyName, MemberId, NetworkName};
+use quorate_attest::id::{CharterId, ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
-use quorate_attest::signed::Signed;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::last;
 use quorate_proto::planner::{Agenda, ClusterState, Renderer};
 use tokio::time::Instant;
 
 use self::attested::Attested;
-pub use self::growth::GrowthOptions;
 use self::reporter::{Reporter, Turn};
 use self::restore::Restore;
 pub use self::restore::{RestoreOptions, Source, restore};
-use crate::deployment::HostPort;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::failure::{Failure, LocalReason};
 use crate::files;
 use crate::guide::confirm::Confirm;
-use crate::guide::console::{Console, Pending};
+use crate::guide::console::Console;
 use crate::guide::intent::typed_param;
 use crate::guide::limits::Limits;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
-use crate::join::{Cluster, Grant, MemberName, Query, Request, Standing};
 use crate::session::Session;
 
 /// The time for which a failure that usually passes, such as an election, is tried again.
@@ -75,11 +69,7 @@ pub struct Options {
     pub details: bool,
     pub abort: Vec<PathBuf>,
     pub survivor_destroyed: bool,
-    pub join: Option<(MemberName, Option<HostPort>)>,
-    pub network: Option<NetworkName>,
-    pub coordinator: Option<HostPort>,
-    pub into: Option<PathBuf>,
-    pub growth: GrowthOptions,
+    pub fingerprints: Vec<Digest>,
     pub confirm: Confirm,
     /// The limit of each wait.
     pub limit: Duration,
@@ -98,47 +88,15 @@ impl Options {
     }
 }
 
-/// The parts of other commands that `declare-dead` runs as its steps.
-pub trait Commands {
-    /// Describes a cluster from the record that `init` wrote.
-    fn describe(&self, query: &Query) -> Result<Cluster, Failure>;
-    /// Returns the unsigned grant of each request, with its warnings.
-    fn issue_grants(
-        &self,
-        signed: &Signed<Charter>,
-        requests: &[Request],
-        standing: &Standing,
-        session: &Session,
-    ) -> Result<Vec<(Grant, Vec<String>)>, Failure>;
-    /// Submits an amendment of `old` that its signers have confirmed, as `charter submit` does.
-    fn amend<'a>(&'a self, old: &'a Charter, signed: &'a Signed<Charter>) -> Pending<'a, ()>;
-}
-
 /// Does what is due on this machine. The reports go to `reports`, and all else to `console`.
-pub async fn run(
-    args: &Options,
-    reports: &dyn Console,
-    console: &dyn Console,
-    commands: &dyn Commands,
-) -> CommandResult {
+pub async fn run(args: &Options, reports: &dyn Console, console: &dyn Console) -> CommandResult {
     let mut reporter = Reporter::new(args, reports);
-    if let Some(member) = &args.join {
-        return new_host::run(member, args, &mut reporter, console).await;
-    }
     let session = console.session()?;
     let cluster = cluster(args, &session, console).await?;
     reporter.cluster = Some(cluster.clone());
     let memory = RunMemory::default();
-    let guide = Guide {
-        args,
-        console,
-        commands,
-        session: &session,
-        cluster,
-        restore: None,
-        reporter,
-        memory,
-    };
+    let guide =
+        Guide { args, console, session: &session, cluster, restore: None, reporter, memory };
     Box::pin(guide.lead()).await
 }
 
@@ -194,12 +152,6 @@ struct RunMemory {
     rejoins: BTreeSet<String>,
     /// Whether a declaration has taken effect. The rejoins are then left to another run.
     has_recovered: bool,
-    /// The operator who drafted an amendment that this run signed, and who also proposes the rejoins.
-    drafter: Option<String>,
-    /// Whether this run passed an amendment on to an operator, whose run then waits to vote.
-    has_second: bool,
-    /// Whether new hosts were starting during this run.
-    has_newcomers: bool,
     growth: growth::Progress,
     /// The start of the wait for the agents' reports to catch up.
     settling: Option<Instant>,
@@ -242,7 +194,6 @@ fn unsigned(charter: &Charter, has_signed: impl Fn(&KeyName) -> bool) -> Vec<&st
 struct Guide<'a> {
     args: &'a Options,
     console: &'a dyn Console,
-    commands: &'a dyn Commands,
     session: &'a Session,
     cluster: ClusterId,
     /// The restore that this run leads, instead of a recovery.
@@ -288,8 +239,11 @@ impl Guide<'_> {
     /// proposal, or a daemon that has only just started.
     fn may_pass(&self, failure: &Failure) -> bool {
         let has_quorum = self.memory.has_quorum;
-        let is_starting =
-            if has_quorum { self.memory.has_newcomers } else { self.reporter.has_reported() };
+        let is_starting = if has_quorum {
+            self.memory.growth.has_newcomers
+        } else {
+            self.reporter.has_reported()
+        };
         let is_starting = is_starting
             || (!has_quorum && !self.memory.survivors.is_empty() && failure.kind == Exit::NoQuorum);
         failure.reason == ErrorCode::ExpectationFailed.reason()
@@ -364,6 +318,12 @@ impl Guide<'_> {
             .accept_loss
             .iter()
             .fold(line, |line, loss| line.option("--accept-loss", loss));
+        let line = self
+            .args
+            .deployment
+            .iter()
+            .fold(line, |line, it| line.option("--deployment", it.display()));
+        let line = if self.args.own_ca { line.flag("--own-ca") } else { line };
         // The line of a restore has its backup as the argument.
         let is_option = |it: &&Param| self.restore.is_none() || it.key.as_str() != "backup";
         let params = self.args.params.iter().filter(is_option).map(typed_param);

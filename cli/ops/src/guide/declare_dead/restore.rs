@@ -25,7 +25,7 @@ use quorate_systems as systems;
 use super::attested::Attested;
 use super::decisions::one_vote;
 use super::reporter::{Reporter, Turn};
-use super::{Commands, Guide, Options, RunMemory, names};
+use super::{Guide, Options, RunMemory, names};
 use crate::advice::read;
 use crate::clock::{now_ms, timestamp_ms};
 use crate::failure::Failure;
@@ -73,7 +73,6 @@ pub async fn restore(
     (mut args, RestoreOptions { source, member, again }): (Options, RestoreOptions),
     reports: &dyn Console,
     console: &dyn Console,
-    commands: &dyn Commands,
 ) -> CommandResult {
     let (digest, snapshot) = match source {
         None => (None, None),
@@ -100,7 +99,6 @@ pub async fn restore(
     let guide = Guide {
         args: &args,
         console,
-        commands,
         session: &session,
         cluster,
         restore: Some(&restore),
