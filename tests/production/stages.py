@@ -278,7 +278,7 @@ class Adoption:
             host.run(f"cat > quorate.toml << 'END'\n{ADMIN.run('cat prod/quorate.toml')}\nEND")
             with ThreadPoolExecutor() as pool:
                 joined = pool.submit(host.show, f"quorate up --host {host.name} --wait 2>&1 | tee joining")
-                find = r"grep -m 1 fingerprint joining | grep -o 'sha256:[0-9a-f]*'"
+                find = r"grep 'fingerprint = ' joining | grep -o 'sha256:[0-9a-f]*'"
                 ADMIN.show(f"{DECLARE} --fingerprint {eventually('a fingerprint', partial(host.run, find)).strip()}")
                 joined.result()
             check_confinement(host, "quorate-agent", self.system.settings)

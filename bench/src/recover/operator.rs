@@ -179,7 +179,7 @@ impl<'a> Operators<'a> {
             match terminal.read().await? {
                 Shown::Line(line) => {
                     site.note(&format!("{name}| {line}"))?;
-                    if matches!(step.on, Machine::Host(_)) && line.contains("fingerprint") {
+                    if matches!(step.on, Machine::Host(_)) && line.contains("fingerprint = ") {
                         self.waiting.borrow_mut().insert(name);
                     }
                     self.last_line.replace(line.clone());

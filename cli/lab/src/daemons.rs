@@ -69,6 +69,13 @@ impl Site {
         listen.rsplit_once(':')?.1.parse().ok()
     }
 
+    /// Returns the id of the coordinator that is installed on `host`.
+    pub(crate) fn coordinator_id(&self, host: Host) -> Option<u64> {
+        let config: toml::Table =
+            self.read_file(host, &Daemon::Coordinator.config()).ok()?.parse().ok()?;
+        config.get("id")?.as_integer()?.try_into().ok()
+    }
+
     /// Returns whether the agent on `host` has tried its checks on members that work. Until then they
     /// cause no automatic action.
     pub(crate) fn has_tried_checks(&self, host: Host) -> bool {

@@ -6,17 +6,10 @@ use quorate_ops::settle::NONE_HEARD;
 
 use super::event::Event;
 use super::refusal::Refusal;
-use crate::NETWORK;
 
 /// The flags that a refusal may ask for, each with the number of its words.
-const FLAGS: [(&str, usize); 6] = [
-    ("--replace ", 2),
-    ("--accept-loss ", 2),
-    ("--incarnation ", 2),
-    (FORMER, 3),
-    ("--move-aside", 1),
-    (SURVIVOR_DESTROYED, 1),
-];
+const FLAGS: [(&str, usize); 4] =
+    [("--accept-loss ", 2), ("--incarnation ", 2), (FORMER, 3), (SURVIVOR_DESTROYED, 1)];
 
 /// The start of the flag that attests that a member's former host is off.
 const FORMER: &str = "--param 'former=";
@@ -141,7 +134,7 @@ pub(super) fn remedy(line: &str) -> Option<(&str, Remedy<'_>)> {
     Some((command, remedy))
 }
 
-/// Returns the command in the output of `join approve` that attests that the former host is off.
+/// Returns the command in the output of `apply` that attests that the former host is off.
 pub(super) fn former_host_attestation(text: &str) -> Option<&str> {
     commands(text).find(|command| command.ends_with("=attest:off"))
 }
@@ -150,17 +143,6 @@ pub(super) fn former_host_attestation(text: &str) -> Option<&str> {
 pub(super) fn settlement_signing(text: &str, [first, second]: [&str; 2]) -> Option<String> {
     let sign = commands(text).find(|command| command.contains("FIRST_KEY"))?;
     Some(sign.replace("--key FIRST_KEY", first).replace("--key SECOND_KEY", second))
-}
-
-/// Returns whether a `join request` asks for a coordinator.
-pub(super) fn requests_coordinator(command: &str) -> bool {
-    value(command, "--coordinator").is_some()
-}
-
-/// Returns the id of the coordinator in the output of `join accept`.
-pub(super) fn coordinator_id(text: &str) -> Option<u64> {
-    let name = format!("{NETWORK}/coordinator/");
-    text.split_whitespace().find_map(|word| word.strip_prefix(&name)?.parse().ok())
 }
 
 /// Returns whether the signers of a recovery plan promise to erase the old hosts.
@@ -215,18 +197,18 @@ mod tests {
 
     #[test]
     fn commands_are_found_without_their_comments() {
-        let text = "Add more with `quorate join` or `etcdctl member add`.\nNext\n  \
-                    quorate join approve a.request --key KEY  # and --replace\n    \
+        let text = "Add more with `quorate apply` or `etcdctl member add`.\nNext\n  \
+                    quorate apply quorate.toml --key KEY  # and --own-ca\n    \
                     quorate agent hold --reason WHY, on the host of n2\n  \
                     help    quorate proposal show 9f; fix the cause\n";
         let expected = [
-            "quorate join",
-            "quorate join approve a.request --key KEY",
+            "quorate apply",
+            "quorate apply quorate.toml --key KEY",
             "quorate agent hold --reason WHY",
             "quorate proposal show 9f",
         ];
         assert_eq!(Vec::from_iter(commands(text)), expected);
-        assert_eq!(find(text, "join"), Some(expected[1]));
+        assert_eq!(find(text, "apply"), Some(expected[1]));
         assert_eq!(find(text, "agent ho"), None);
         assert_eq!(value(expected[2], "--reason"), Some("WHY"));
     }
@@ -239,16 +221,12 @@ mod tests {
                  --expect-answering 1\n  reason  NOT_CONFIRMED",
                 vec!["--confirm=kv --expect-answering 1"],
             ),
-            (
-                "error: taken\n  help  add --replace agent/n2 to replace it",
-                vec!["--replace agent/n2"],
-            ),
             ("error: no; give --accept-loss 4+unknown.", vec!["--accept-loss 4+unknown"]),
             (
                 r#"{"error":{"message":"no","help":"give --accept-loss 4"}}"#,
                 vec!["--accept-loss 4"],
             ),
-            ("warning: add --replace agent/n2", vec![]),
+            ("warning: give --accept-loss 4", vec![]),
         ] {
             assert_eq!(requested_flags(text), flags, "{text}");
         }

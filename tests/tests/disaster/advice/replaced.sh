@@ -2,7 +2,7 @@
 # The host of n3 falls silent, and etcdctl replaces n3 by n4. The printed commands align the charter.
 
 first_is() { eventually holds ".recovery[0].next[0] | .operation == \"$1\" and .member == \"$2\"" status; }
-run_first() { eval "confirmed $(jq -r '.recovery[0].next[0].command' answer.json | sed 's#/etc/quorate#host4#')"; }
+run_first() { eval "$(jq -r '.recovery[0].next[0].command | ltrimstr("sudo ")' answer.json)" '"$@"'; }
 
 init_etcd
 no_automation
@@ -20,15 +20,18 @@ env "${SETTINGS[@]}" etcd --listen-peer-urls "$PEER" \
 PIDS["n4"]=$!
 write 4 replaced
 
-eventually says "only the charter lists n3; only the system lists n4.*--agent n4=$(address 4)" quorate status
+eventually says "only the charter lists n3; only the system lists n4.*n4 = .$(address 4).*sudo quorate up" quorate status
 holds '[.findings[] | select(.check == "member-list")] | length == 2' doctor
 first_is join n4
-run_first
-quorate join approve host4/join.request "${KEYS[@]}"
-quorate join accept host4 host4/join.grant
+set_keys cluster.kv.members "n4=$(address 4)"
+set_keys host.n4 address=127.0.0.1 "agent_port=$((PORT + 14))"
+run_first "$TOML" --host n4 --into host4 --no-start --no-wait
+admit n4 host4
 start host4/agent/agent.toml
 first_is remove n3
-run_first
+set_keys cluster.kv.members n3=
+drop_tables host.n3
+run_first "$TOML" "${KEYS[@]}"
 eventually holds '.recovery == [] and [.conditions[] | select(.condition == "participating").member] == ["n1", "n2", "n4"]' status
 decisions 0
 echo passed

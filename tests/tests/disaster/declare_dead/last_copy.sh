@@ -13,9 +13,10 @@ etcd_at 1 put late 'not on n3'
 eventually reported 4 2
 stop prod/agent-n1 prod/agent-n2
 
-quorate join request host3 --network "$NETWORK" --agent "n3=$(address 3)" --agent-port $((PORT + 14))
-quorate join approve host3/join.request --replace agent/n3 "${KEYS[@]}" > approve.out 2>&1
-quorate join accept host3 host3/join.grant
+set_keys host.n3 "agent_port=$((PORT + 14))"
+ask_to_join n3 host3
+apply_file > approve.out 2>&1
+take_grant n3 host3
 sed -i '1i automation = "off"' host3/agent/agent.toml
 start host3/agent/agent.toml
 eventually says 'If a replaced host has a copy' quorate status

@@ -16,8 +16,7 @@ GROW=(quorate declare-dead kv --confirm=kv --wait=3m)
 NAMED=(--fingerprint "$(knock new2 n2)")
 says 'has ca.key.*--deployment DIR.*--own-ca' on_machine ana "${GROW[@]}" "${NAMED[@]}" --no-wait
 for who in ana ben; do begin "$who" "${GROW[@]}" "${NAMED[@]}" --own-ca; done
-up_on new2 n2 --wait > said 2>&1 || true
-has 'quorate tls install [^ ]*agent CERTIFICATE --ca CA'
+eventually says 'quorate tls install [^ ]*agent' up_on new2 n2
 for role in coordinator agent; do
     quorate tls issue "new2/$role/tls.csr" --authority vault --out "$role.pem"
     quorate tls install "new2/$role" "$role.pem" --ca vault/ca.pem

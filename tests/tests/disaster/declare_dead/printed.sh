@@ -36,7 +36,7 @@ take() {
         cp prod/quorate.toml "$machine"
         (cd "$machine" && exec "${words[@]:1}" --host "$name" --into . --wait) >> "$machine.log" 2>&1 &
         PIDS[$machine]=$!
-        eventually grep -q fingerprint "$machine.log"
+        eventually grep -q 'fingerprint = ' "$machine.log"
     else
         # The operators take the fingerprints from the new hosts' screens.
         if [[ " ${words[*]} " != *' --fingerprint '* ]] && compgen -G 'new-*.log' > /dev/null; then

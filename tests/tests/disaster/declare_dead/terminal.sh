@@ -26,13 +26,12 @@ says "Only the plan's author" answering "$LINE --context ben" 'n3 n2 stays-off'
 says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$LINE"
 write 1 after
 
-up_host() { quorate up prod/quorate.toml --host "n$1" --into "host$1" --no-start "${@:2}"; }
-for n in 2 3; do up_host "$n" --no-wait; done
+for n in 2 3; do ask_to_join "n$n" "host$n"; done
 says 'fingerprint.*needs another signature' answering "$LINE" kv
 if has 'may still run on its former host'; then exit 1; fi
 says 'are admitted' answering "$LINE --context ben" kv
 for n in 2 3; do
-    up_host "$n" --wait
+    take_grant "n$n" "host$n"
     boot "host$n"
 done
 eventually has_two_followers

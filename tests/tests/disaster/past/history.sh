@@ -31,8 +31,8 @@ serves 1 2 3
 power_off host3
 request 4 3
 eventually quorate charter next
-quorate join approve host4/join.request --replace coordinator/3,agent/n3 "${KEYS[@]}"
-accept 4
+apply_file
+accept 4 3
 eventually voters 1 2 4
 eventually reports n3 down
 approve rejoin member:n3
@@ -67,9 +67,9 @@ serves 4
 
 request 5 1
 request 6 2
-quorate join approve host5/join.request host6/join.request --replace agent/n1,agent/n2 "${KEYS[@]}"
-accept 5
-accept 6
+apply_file
+accept 5 1
+accept 6 2
 eventually has_two_followers
 for member in 1 2; do
     eventually says "rejoin member:n$member" quorate status

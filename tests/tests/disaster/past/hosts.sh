@@ -17,14 +17,19 @@ start_member_of() {
 
 etcd_at() { etcdctl --endpoints "${ADDRESS[$1]}:2379" --command-timeout 10s "${@:2}"; }
 
-# Asks to join the host with the first number, for the member with the second.
+# Runs `up` on the host with the first number, for the member with the second.
+up_at() {
+    ip netns exec "${NAMESPACE[$1]}" quorate up "$TOML" --host "n$2" --into "host$1" --no-start "${@:3}"
+}
+
+# Moves that member from its first host to this one, which then asks to join.
 request() {
-    quorate join request "host$1" --network "$NETWORK" --agent "n$2=${ADDRESS[$1]}:2379" \
-        --coordinator "${ADDRESS[$1]}:7700"
+    sed -i "s/\"${ADDRESS[$2]}\([\":]\)/\"${ADDRESS[$1]}\1/" "$TOML"
+    set_keys "host.n$2" "request=$(up_at "$@" --no-wait -o json | jq -er .request)"
 }
 
 accept() {
-    quorate join accept "host$1" "host$1/join.grant"
+    up_at "$@" --wait
     sed -i '1i automation = "off"' "host$1/agent/agent.toml"
     boot "host$1"
 }

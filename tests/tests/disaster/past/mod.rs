@@ -6,7 +6,7 @@ use quorate_tests::manual;
 const HOSTS: u8 = 6;
 
 #[test]
-#[ignore = "five minutes; needs root, iproute2, etcd and etcdctl"]
+#[ignore = "five minutes; needs root, iproute2, etcd, etcdctl and jq"]
 fn one_cluster_takes_writes_through_a_replacement_a_recovery_a_restore_and_old_disks() {
     let hosts = Namespaces::new(HOSTS).expect("network namespaces");
     let array = |of: &dyn Fn(u8) -> String| {

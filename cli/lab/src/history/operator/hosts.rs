@@ -2,25 +2,53 @@
 
 use std::collections::BTreeMap;
 
+use toml::{Table, Value};
+
 use super::super::event::Event;
 use super::super::printed;
 use super::super::testbed::Fate;
 use super::super::violation::Checked;
 use super::Operator;
-use crate::{Daemon, Host, Layout, MEMBERS, NETWORK};
+use crate::{CLUSTER, Daemon, Host, Layout, MEMBERS, NETWORK};
 
 /// The directory of an installed host's folders.
 pub(super) const INSTALLED: &str = "/etc/quorate";
 
+/// The deployment's file, in the folder that all hosts share.
+const FILE: &str = "quorate.toml";
+
+/// Sets the value at `path`, and creates the tables that lead to it.
+fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
+    match path {
+        [] => {}
+        [key] => drop(table.insert((*key).to_owned(), value.into())),
+        [key, rest @ ..] => {
+            if let Value::Table(inner) = table.entry(*key).or_insert_with(|| Table::new().into()) {
+                set(inner, rest, value);
+            }
+        }
+    }
+}
+
 impl Operator<'_, '_> {
-    /// Gives the member of the lost host `old` a new one, beginning with the printed `request`.
-    pub(super) fn replace_host(&mut self, old: Host, request: &str) -> Checked {
-        let lab = &self.testbed.lab;
-        let host = lab.add_host(lab.member(old), None)?;
-        let request = request.replace("HOST", &lab.address(host).to_string());
-        let request = request.replace("PORT", &self.testbed.subject.port().to_string());
+    /// Gives the member of the lost host `old` a new one, which runs the printed command `up`.
+    pub(super) fn replace_host(&mut self, old: Host, up: &str) -> Checked {
+        let testbed = &*self.testbed;
+        let member = testbed.lab.member(old).unwrap_or_default();
+        let host = testbed.lab.add_host(Some(member), None)?;
+        let address = testbed.lab.address(host).to_string();
+        let client = format!("{address}:{}", testbed.subject.port());
+        let has_coordinator = testbed.coordinators.contains_key(&old)
+            || (testbed.layout == Layout::Shared && testbed.coordinators.len() < 3);
         self.note_blank(host);
-        let approved = self.join(host, &request.replace("DIR", INSTALLED))?;
+        let edit = |file: &mut Table| {
+            let mut own = Table::from_iter([("address".to_owned(), address.into())]);
+            own.extend(has_coordinator.then(|| ("coordinator".to_owned(), true.into())));
+            set(file, &["host", member], own);
+            set(file, &["cluster", CLUSTER, "members", member], client);
+        };
+        let approved = self.join(host, member, (up.trim_start_matches("sudo "), ""), edit)?;
+        self.testbed.coordinators.remove(&old);
         self.expect_agent(host);
         self.testbed.events.insert(Event::ReplacedHost);
         // A former host blocks automatic failovers until operators attest that it is off.
@@ -57,59 +85,65 @@ impl Operator<'_, '_> {
         Ok(has_acted)
     }
 
-    /// Adds a coordinator if there are fewer than three, with the first command of the manual.
+    /// Adds a coordinator if there are fewer than three, as the manual does.
     pub(super) fn add_coordinator(&mut self) -> Checked<bool> {
         if self.testbed.coordinators.len() >= 3 {
             return Ok(false);
         }
         let lab = &self.testbed.lab;
-        let (host, beside) = match self.testbed.layout {
-            Layout::Dedicated => (lab.add_host(None, None)?, String::new()),
+        let (host, name) = match self.testbed.layout {
+            Layout::Dedicated => {
+                let host = lab.add_host(None, None)?;
+                (host, format!("at-{}", lab.address(host)).replace('.', "-"))
+            }
             Layout::Shared => {
                 let mut members = self.testbed.members().into_iter();
                 let lacking =
                     members.find(|(_, host)| !self.testbed.coordinators.contains_key(host));
                 let Some((member, host)) = lacking else { return Ok(false) };
                 lab.stop_daemon(host, Daemon::Coordinator)?;
-                (host, format!(" --beside {member}"))
+                (host, member.to_owned())
             }
         };
-        let address = lab.address(host);
-        let request =
-            format!("quorate join request {INSTALLED} --network {NETWORK} --coordinator {address}");
-        self.join(host, &(request + &beside)).map(|_| true)
+        let address = lab.address(host).to_string();
+        let once = if lab.has(host, Daemon::Coordinator) { "--replace=coordinator" } else { "" };
+        let edit = |file: &mut Table| {
+            set(file, &["host", &name, "address"], address);
+            set(file, &["host", &name, "coordinator"], true);
+        };
+        self.join(host, &name, ("quorate up", once), edit).map(|_| true)
     }
 
-    /// Runs `request` on `host` and the commands that follow it. Returns the output of the approval.
-    fn join(&mut self, host: Host, request: &str) -> Checked<String> {
-        let requested = self.insist(host, request)?;
-        self.testbed
-            .lab
-            .must(host, &format!("rm -f join.grant && cp {INSTALLED}/join.request ."))?;
-        let mut approve = self.next(&requested, "join approve")?.to_owned();
-        let testbed = &*self.testbed;
-        let member = testbed.lab.member(host);
-        let is_replaced = |(old, _): &(&Host, &u64)| {
-            **old != host && member.is_some() && testbed.lab.member(**old) == member
-        };
-        let has_coordinator = printed::requests_coordinator(request);
-        let replaced = testbed.coordinators.iter().find(is_replaced).filter(|_| has_coordinator);
-        let replaced = replaced.map(|(old, id)| (*old, *id));
-        if let Some((old, id)) = replaced {
-            approve += &format!(" --replace coordinator/{id}");
-            self.testbed.coordinators.remove(&old);
-        }
-        let approved = self.insist(Host::WORKSTATION, &approve)?;
-        let accept = self.next(&approved, "join accept")?.replace("DIR", INSTALLED);
-        let accepted = self.insist(host, &accept)?;
-        for (verb, daemon) in
-            [("coordinator run", Daemon::Coordinator), ("agent run", Daemon::Agent)]
-        {
-            if printed::find(&accepted, verb).is_some() {
-                self.testbed.lab.start_daemon(host, daemon)?;
-            }
-        }
-        self.testbed.coordinators.extend(printed::coordinator_id(&accepted).map(|id| (host, id)));
+    /// Exports the file, edits it, and admits `host`, whose table is `name`, with `up`, whose first run also has the option
+    /// `once`. The lab starts the daemons itself. Returns the output of `apply`.
+    fn join(
+        &mut self,
+        host: Host,
+        name: &str,
+        (up, once): (&str, &str),
+        edit: impl FnOnce(&mut Table),
+    ) -> Checked<String> {
+        let here = Host::WORKSTATION;
+        self.testbed.lab.must(here, &format!("rm -f {FILE}"))?;
+        self.insist(here, &format!("quorate apply --export {FILE}"))?;
+        let text = self.testbed.lab.must(here, &format!("cat {FILE}"))?;
+        let mut file: Table = text.parse().map_err(|why| self.stuck(format!("{FILE}: {why}")))?;
+        edit(&mut file);
+        self.testbed.lab.write_file(here, FILE, &file.to_string())?;
+        let up = format!("{up} --into {INSTALLED} --no-start");
+        let waiting = self.testbed.lab.must(host, &format!("{up} {once} --no-wait -o json"))?;
+        let report: serde_json::Value = serde_json::from_str(&waiting).unwrap_or_default();
+        let request = report["request"].as_str();
+        let request =
+            request.ok_or_else(|| self.stuck(format!("`{up}` has no request: {waiting}")))?;
+        set(&mut file, &["host", name, "request"], request);
+        self.testbed.lab.write_file(here, FILE, &file.to_string())?;
+        let apply = format!("quorate apply {FILE} --key KEY --key KEY");
+        let approved = self.insist(here, &format!("{apply} --confirm={NETWORK}"))?;
+        let lab = &self.testbed.lab;
+        lab.must(host, &format!("{up} --wait"))?;
+        lab.start_daemons(host)?;
+        self.testbed.coordinators.extend(lab.coordinator_id(host).map(|id| (host, id)));
         Ok(approved)
     }
 }
