@@ -79,43 +79,6 @@ impl Standing {
     pub fn lists(&self, requests: &[Request]) -> bool {
         requests.iter().all(|request| request.is_listed_in(&self.charter))
     }
-
-    /// Returns whether `new` adds the daemons' keys of `requests`, and no others.
-    pub(crate) fn adds_exactly(&self, new: &Charter, requests: &[Request]) -> bool {
-        let keys = |charter: &Charter| {
-            let agents = charter.agent.iter().map(|line| &line.key);
-            BTreeSet::from_iter(agents.chain(&charter.coordinator).map(|key| key.public().clone()))
-        };
-        let asked = requests.iter().flat_map(Request::keys);
-        &keys(new) - &keys(&self.charter)
-            == BTreeSet::from_iter(asked.map(|(_, it)| it.signing.public().clone()))
-    }
-
-    /// Returns whether `request` asks for a new host of `member` and for nothing else, with keys that
-    /// no charter has listed.
-    pub(crate) fn can_replace(&self, cluster: &ClusterId, member: &str, request: &Request) -> bool {
-        let is_for_member = request.agent().is_some_and(|role| {
-            role.member.member.as_str() == member
-                && role.member.cluster_in(&self.charter).is_ok_and(|it| it == *cluster)
-        });
-        is_for_member
-            && request.operator.is_none()
-            && request.keys().all(|(_, keys)| !self.used.contains(keys.signing.public()))
-    }
-
-    /// Returns what a new host replaces: its member's agent and, if it brings a coordinator, the one
-    /// on the member's old host.
-    pub(crate) fn replaced_by(&self, cluster: &ClusterId, request: &Request) -> Vec<Removal> {
-        let member = request.agent().map(|role| &role.member.member);
-        let mut removals = Vec::new();
-        for line in self.charter.agents(cluster).filter(|line| Some(&line.member) == member) {
-            removals.push(Removal::of_key(Role::Agent, id_of(&line.key)));
-            let host =
-                self.charter.host_of(line.key.name()).filter(|_| request.coordinator.is_some());
-            removals.extend(host.map(|id| Removal::of_key(Role::Coordinator, id)));
-        }
-        removals
-    }
 }
 
 impl Request {

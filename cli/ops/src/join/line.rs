@@ -49,24 +49,3 @@ impl FromStr for RequestLine {
         })
     }
 }
-
-/// A new host that an operator approves: by its line, or by the fingerprint of one that is posted.
-#[derive(Debug, Clone)]
-pub struct NamedHost {
-    /// The request's fingerprint.
-    pub fingerprint: Digest,
-    /// The request, if it was given whole.
-    pub line: Option<RequestLine>,
-}
-
-impl FromStr for NamedHost {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        if let Ok(fingerprint) = text.trim().parse() {
-            return Ok(Self { fingerprint, line: None });
-        }
-        let line: RequestLine = text.parse()?;
-        Ok(Self { fingerprint: line.request.fingerprint(), line: Some(line) })
-    }
-}

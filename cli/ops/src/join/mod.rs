@@ -8,7 +8,7 @@
 //!    host's owner first agrees to its settings (`offer`).
 //!
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
-//! operator has signed (`signed_grant`), and whose commands the charter pins (`pinned`).
+//! operator has signed (`signed_grant`).
 
 pub(crate) mod accept;
 mod cluster;
@@ -36,7 +36,7 @@ pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub use keys::{Roles, replacement_steps, request};
 pub(crate) use keys::{is_other_file, key_name};
-pub use line::{NamedHost, RequestLine};
+pub use line::RequestLine;
 pub use newcomer::{Admission, Newcomer};
 pub use offer::Offer;
 pub(crate) use offer::accept;

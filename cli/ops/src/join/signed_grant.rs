@@ -1,7 +1,4 @@
 //! A grant with an operator's signature, which a new host can take from anybody.
-//!
-//! The host's command pins the deployment's operators. Enough of them must have signed the charter
-//! that lists the host's keys, and one of them the grant. That charter also pins the grant's commands.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
@@ -14,26 +11,6 @@ use super::grant::{Envelope, Grant};
 use super::request::Request;
 use crate::failure::{Failure, chain};
 use crate::signing::Signer;
-
-/// Returns the digest that names a deployment to a new host. Amendments for hosts do not change it.
-pub(crate) fn pin(charter: &Charter) -> Digest {
-    let mut writer = TextWriter::start("quorate-join-pin/v1");
-    writer.line("origin", &charter.origin);
-    for line in &charter.operator {
-        writer.line("operator", &line.key);
-        if let Some(party) = charter.party_of(line.key.name()) {
-            writer.line("party", party);
-        }
-        if charter.only_votes(line.key.name()) {
-            writer.line("rights", "vote");
-        }
-    }
-    // The charter that a host receives must not choose how many signatures it needs.
-    for line in charter.text().lines().filter_map(|it| it.strip_prefix("class * charter ")) {
-        writer.line("policy", line);
-    }
-    Digest::of(writer.finish().as_bytes())
-}
 
 /// The fingerprints of a request and of the grant that answers it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -85,11 +62,6 @@ pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<V
     Ok(serde_json::to_vec(&envelope).unwrap_or_default())
 }
 
-/// Returns whether `bytes` are a signed grant whose charter pins its files. No signature is verified.
-pub(crate) fn is_pinned(bytes: &[u8]) -> bool {
-    Envelope::open(bytes).is_ok_and(|grant| grant.is_pinned())
-}
-
 /// Returns the operator who has signed `grant`, if enough operators have signed its `charter`.
 pub(super) fn signer(grant: &Grant, charter: &Signed<Charter>) -> Result<KeyName, String> {
     if !has_enough_signers(&charter.statement, charter).map_err(|why| chain(&why))? {
@@ -111,46 +83,13 @@ pub(super) fn approval(grant: &Grant, charter: &Charter) -> Result<(KeyName, Dig
     Ok((signer, approval.statement.request))
 }
 
-/// A grant whose signatures hold.
-pub(crate) struct Verified {
-    pub(crate) grant: Grant,
-    pub(crate) signer: KeyName,
-    charter: Charter,
-}
-
-/// Verifies that the operators of `pinned` have answered `request` with `bytes`.
-pub(crate) fn verify(bytes: &[u8], request: &Request, pinned: Digest) -> Result<Verified, String> {
-    let grant = Envelope::open(bytes)?;
-    let signed = Signed::<Charter>::parse(grant.charter.as_bytes()).map_err(|why| chain(&why))?;
-    let charter = signed.statement.clone();
-    if pin(&charter) != pinned {
-        return Err("its deployment or its operators are not those of --pin".to_owned());
-    }
-    let is_approved = has_enough_signers(&charter, &signed).map_err(|why| chain(&why))?;
-    if !is_approved || !request.is_listed_in(&charter) {
-        return Err("too few operators have signed a charter with this host's keys".to_owned());
-    }
-    let (signer, answered) = approval(&grant, &charter)?;
-    if answered != request.fingerprint() {
-        return Err("no operator has signed it for this request".to_owned());
-    }
-    Ok(Verified { grant, signer, charter })
-}
-
-impl Verified {
-    /// Returns the path and the settings of each file.
-    pub(crate) fn settings(&self) -> Vec<(String, String)> {
-        self.grant.settings(&self.charter)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
     use super::*;
     use crate::files;
-    use crate::join::RequestLine;
+    use crate::join::{RequestLine, Trust};
 
     fn frozen(name: &str) -> String {
         let folder =
@@ -162,31 +101,32 @@ mod tests {
     fn the_frozen_grant_verifies_only_as_it_was_signed() {
         let line: RequestLine = frozen("request.line").parse().unwrap();
         assert_eq!(line.to_string(), frozen("request.line").trim());
-        let pinned: Digest = frozen("pin").trim().parse().unwrap();
-        let refusal = |pinned: Digest, change: fn(&mut Envelope)| {
+        let grant = Envelope::open(frozen("join.signed-grant").as_bytes()).unwrap();
+        let charter = Signed::<Charter>::parse(grant.charter.as_bytes()).unwrap().statement;
+        let operators = charter.operator.iter().map(|line| (line.key.clone(), None)).collect();
+        let trust =
+            Trust { network: charter.origin.network, operators, party: None, authority: None };
+        let refusal = |change: fn(&mut Envelope)| {
             let mut envelope: Envelope =
                 serde_json::from_str(&frozen("join.signed-grant")).unwrap();
             change(&mut envelope);
-            verify(&serde_json::to_vec(&envelope).unwrap(), &line.request, pinned)
+            trust
+                .admit(&serde_json::to_vec(&envelope).unwrap(), &line.request)
                 .err()
                 .unwrap_or_default()
         };
-        assert_eq!(refusal(pinned, |_| ()), "");
-        assert!(refusal(line.ticket, |_| ()).contains("--pin"));
-        assert!(
-            refusal(pinned, |it| it.grant.roles[1].files.clear())
-                .contains("no operator has signed")
-        );
-        let with_new_digest = refusal(pinned, |it| {
+        assert_eq!(refusal(|_| ()), "");
+        assert!(refusal(|it| it.grant.roles[1].files.clear()).contains("no operator has signed"));
+        let with_new_digest = refusal(|it| {
             let before = it.grant.fingerprint().to_string();
             it.grant.authorities.clear();
             it.approval = it.approval.replace(&before, &it.grant.fingerprint().to_string());
         });
         assert!(with_new_digest.contains("no operator has signed"));
-        let with_one_signer = refusal(pinned, |it| {
+        let with_one_signer = refusal(|it| {
             let end = it.grant.charter.trim_end().rfind('\n').unwrap();
             it.grant.charter.truncate(end + 1);
         });
-        assert!(with_one_signer.contains("too few operators"));
+        assert!(with_one_signer.contains("is signed by 1 of"));
     }
 }
