@@ -1,85 +1,123 @@
 //! The founding of a chain's deployment by one party for each validator, with the commands that they would run.
 
 use quorate_proto::shell;
-use serde_json::Value;
+use toml::{Table, Value};
 
 use super::deploy::on_each;
-use super::{CLUSTER, DEPLOYMENT, Daemon, Host, NETWORK, Result, Site, failed, timers};
+use super::{CLUSTER, DEPLOYMENT, Host, NETWORK, Result, Site, failed, timers};
 
 /// The parties, in the order of their validators. Each name is also that of its operator and its folder.
 pub(crate) const PARTIES: [&str; 4] = ["org1", "org2", "org3", "org4"];
-const COORDINATOR_PORT: u16 = 7700;
+const FILE: &str = "quorate.toml";
+/// The file in which the first charter collects its signatures. The grants appear beside it.
+const ROUND: &str = "first.charter";
 
 /// Returns the flag with which a command runs as the operator of `party`.
 pub(crate) fn as_operator_of(party: &str) -> String {
     format!("--client-config {party}/operator/config.toml")
 }
 
-/// Lets automation restart the host's validator. Without that, each crash would wait for its operator.
-fn allow_restarts(config: &mut toml::Table) {
-    let kinds = toml::Table::from_iter([("restart".to_owned(), "allow".into())]);
-    if let Some(consent) = config.get_mut("consent").and_then(toml::Value::as_table_mut) {
-        consent.insert("kinds".to_owned(), kinds.into());
+/// Returns a command of the operator of `party`, who has a configuration directory of its own.
+fn by(party: &str, command: &str) -> String {
+    format!("XDG_CONFIG_HOME=$PWD/{party} quorate {command} --as {party}")
+}
+
+/// Returns the command that writes the folders of the host of `member`, and starts nothing.
+fn up(party: &str, member: &str) -> String {
+    format!("quorate up --host {member} --into {party} --no-start")
+}
+
+/// Sets `key` in the table at `path`, which it creates if need be.
+fn set(file: &mut Table, path: &[&str], key: &str, value: &str) {
+    let table = path.iter().try_fold(file, |table, name| {
+        table.entry(*name).or_insert_with(|| Value::Table(Table::new())).as_table_mut()
+    });
+    if let Some(table) = table {
+        table.insert(key.to_owned(), value.into());
     }
 }
 
 impl Site {
     /// Founds the deployment on the prepared `hosts`, each with a coordinator, and starts everything.
     pub(super) fn found_with_parties(&self, hosts: &[Host]) -> Result<()> {
-        for (party, host) in PARTIES.iter().zip(hosts) {
-            let (member, address) = (self.member(*host).unwrap_or_default(), self.address(*host));
-            self.must(
-                *host,
-                &format!(
-                    "quorate join request {party} --network {NETWORK} --party {party} --coordinator \
-                     {address}:{COORDINATOR_PORT} --agent {member} --operator {party} --out {party}.request"
-                ),
-            )?;
+        let here = Host::WORKSTATION;
+        self.describe_parties(hosts)?;
+        // The first signers get their certificates only once the charter is complete.
+        let apply = format!("apply --out {ROUND} --confirm={NETWORK}");
+        for party in PARTIES.iter().chain(&PARTIES) {
+            self.must(here, &by(party, &apply))?;
         }
-        self.grant(hosts)?;
         for (party, host) in PARTIES.iter().zip(hosts) {
-            self.accept(party, *host)?;
+            let member = self.member(*host).unwrap_or_default();
+            self.must(*host, &format!("{} --grant {member}.grant", up(party, member)))?;
+            self.must(here, &format!("cp -R {party}/quorate/*/{party}/operator {party}"))?;
+        }
+        self.shorten_times()?;
+        for (party, host) in PARTIES.iter().zip(hosts) {
+            self.must(*host, &format!("mv {party}/coordinator {party}/agent /etc/quorate"))?;
         }
         // The workstation is that of the first party's operator.
-        self.must(Host::WORKSTATION, &format!("cp -R {}/operator/. {DEPLOYMENT}", PARTIES[0]))?;
+        self.must(here, &format!("cp -R {}/operator/. {DEPLOYMENT}", PARTIES[0]))?;
         on_each(hosts, |host| self.start_daemons(host))?;
         self.progress("starting the members");
         self.start_members(hosts)
     }
 
-    /// Drafts the first charter with shorter times, has all sign it, and writes the grants.
-    fn grant(&self, hosts: &[Host]) -> Result<()> {
-        let (here, [founder, others @ ..]) = (Host::WORKSTATION, PARTIES);
-        let requests = PARTIES.map(|party| format!("{party}.request")).join(" ");
-        let (members, flags) = (self.member_list(hosts), shell::command(self.subject.flags()));
-        let found = format!(
-            "quorate join found {DEPLOYMENT} {requests} --cluster {CLUSTER} --members {members} {flags}"
+    /// Writes the deployment's file, with the requests of all operators and hosts.
+    fn describe_parties(&self, hosts: &[Host]) -> Result<()> {
+        let here = Host::WORKSTATION;
+        let addresses = Vec::from_iter(hosts.iter().map(|host| self.address(*host).to_string()));
+        let init = format!(
+            "init --network {NETWORK} --cluster {CLUSTER} --operators {} --coordinators {} --hosts {} \
+             --members {} {}",
+            PARTIES.join(","),
+            PARTIES.len(),
+            addresses.join(","),
+            self.member_list(hosts),
+            shell::command(self.subject.flags()),
         );
-        self.must(here, &found)?;
-        let charter = format!("{DEPLOYMENT}/first.charter");
-        let drafted = self.must(here, &format!("cat {charter}"))?;
-        self.write_file(here, &charter, &timers::charter(&drafted, false))?;
-        for party in others {
-            let key = format!("{party}/operator/key.pem");
-            self.must(here, &format!("quorate charter sign {charter} --key {key} >{party}.note"))?;
+        self.must(here, &by(PARTIES[0], &init))?;
+        self.edit_description(|file| {
+            for (party, host) in PARTIES.iter().zip(hosts) {
+                set(file, &["operator", party], "party", party);
+                set(file, &["host", self.member(*host).unwrap_or_default()], "party", party);
+            }
+            // Otherwise each crash would wait for the validator's operator.
+            set(file, &["agent", "consent", "kinds"], "restart", "allow");
+        })?;
+        for party in PARTIES {
+            self.must(here, &by(party, "apply"))?;
         }
-        let notes = others.map(|party| format!("--note {party}.note")).join(" ");
-        let grant = format!(
-            "quorate join grant {requests} --deployment {DEPLOYMENT} {notes} --key \
-             {founder}/operator/key.pem"
-        );
-        self.must(here, &grant).map(drop)
+        for (party, host) in PARTIES.iter().zip(hosts) {
+            let member = self.member(*host).unwrap_or_default();
+            let shown = self.must(*host, &format!("{} -o json", up(party, member)))?;
+            let shown: serde_json::Value = serde_json::from_str(&shown).unwrap_or_default();
+            let request = shown["request"].as_str();
+            let request = request.ok_or_else(|| failed("request a host", "no request is shown"))?;
+            self.edit_description(|file| {
+                set(file, &["host", member], "request", request);
+            })?;
+        }
+        Ok(())
     }
 
-    /// Accepts the grant of `party` on its host, and installs its daemons there.
-    fn accept(&self, party: &str, host: Host) -> Result<()> {
-        let accept = format!("quorate join accept {party} {party}.grant");
-        let shown = self.must(host, &format!("{accept} --dry-run -o json"))?;
-        let shown: Value = serde_json::from_str(&shown).unwrap_or_default();
-        let digest = shown["digest"].as_str();
-        let digest = digest.ok_or_else(|| failed("accept a grant", "its digest is not shown"))?;
-        self.must(host, &format!("{accept} {}", shell::command([format!("--confirm={digest}")])))?;
-        self.must(host, &format!("mv {party}/coordinator {party}/agent /etc/quorate"))?;
-        self.edit(host, &Daemon::Agent.config(), allow_restarts).map(drop)
+    /// Applies `change` to the deployment's file, which is on no host's own disk.
+    fn edit_description(&self, change: impl FnOnce(&mut Table)) -> Result<()> {
+        let here = Host::WORKSTATION;
+        let text = self.must(here, &format!("cat {FILE}"))?;
+        let read = text.parse::<Table>();
+        let mut file = read.map_err(|why| failed(format_args!("read {FILE}"), why))?;
+        change(&mut file);
+        self.write_file(here, FILE, &file.to_string())
+    }
+
+    /// Has all sign the first charter again with shorter times, before any daemon has read it.
+    fn shorten_times(&self) -> Result<()> {
+        let here = Host::WORKSTATION;
+        let text = self.must(here, &format!("quorate charter show --file {ROUND} --text"))?;
+        self.write_file(here, "/tmp/charter", &timers::charter(&text, false))?;
+        let sign = "set -e; for key in org*/operator/key.pem; do quorate sign /tmp/charter --key $key; \
+                    done; for leaf in org*/*/charter.leaf; do cat /tmp/charter >$leaf; done";
+        self.must(here, sign).map(drop)
     }
 }

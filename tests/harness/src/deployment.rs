@@ -40,7 +40,7 @@ impl Deployment {
     }
 
     /// Founds the deployment with one party for each host, which is a member's name, the host's address
-    /// and the prefix of its commands. Each runs a coordinator. `options` are those of `join found`.
+    /// and the prefix of its commands. Each runs a coordinator. `options` are further ones of `init`.
     pub(crate) fn found(
         (quorate, dir): (&Path, &Path),
         network: &str,
@@ -53,9 +53,10 @@ impl Deployment {
             (Launcher::inside(&program, &dir, "quorate"), crate::ports::block(10));
         let parties = Vec::from_iter(hosts.iter().map(|(member, address, _)| Party {
             member: (*member).to_owned(),
-            coordinator: format!("{address}:{port}"),
+            address: (*address).to_owned(),
         }));
-        founding::found(&launcher, network, &parties, options);
+        let first = port.to_string();
+        founding::found(&launcher, network, &parties, &[&["--port", &first], options].concat());
         let mut this = Self { coordinators: Vec::new(), launcher, port };
         let started = hosts.iter().zip(1_u8..);
         let started = started.map(|(host, id)| this.run(&host.2, "coordinator", &id.to_string()));
