@@ -1,7 +1,7 @@
 //! `quorate declare-dead`: leads from a lost quorum to a cluster of full size.
 //!
 //! Each turn derives the stage from the deployment and its mailboxes, and does what these keys can do.
-//! A run keeps nothing on its machine, so it can be interrupted, and repeated from any directory.
+//! A run keeps no progress on its machine, so it can be interrupted and repeated.
 
 mod admission;
 mod attested;

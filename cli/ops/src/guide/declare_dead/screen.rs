@@ -2,7 +2,7 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
-use quorate_attest::id::ClusterId;
+use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::FALLEN_CHECK;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
@@ -14,10 +14,10 @@ use super::Guide;
 use super::attested::Attested;
 use crate::clock::now_ms;
 use crate::failure::Failure;
-use crate::files;
 use crate::guide::console::{Aside, Output};
 use crate::guide::preflight;
 use crate::incarnation::IncarnationPlan;
+use crate::membership;
 
 /// The parameters that the screen states in other words, or by which a signer gives nothing up.
 const TOLD: &[&str] = &[
@@ -81,16 +81,10 @@ fn findings(preflights: &[Preflight]) -> Vec<String> {
 }
 
 impl Guide<'_> {
-    /// Returns the address of the agent of `member` in the record that `init` wrote.
-    fn recorded_address(&self, cluster: &ClusterId, member: &str) -> Option<String> {
-        let context = &self.session.context;
-        [&self.args.deployment, &context.identity, &context.folder].into_iter().flatten().find_map(
-            |folder| {
-                let text = files::read_edited(&folder.join(format!("cluster-{cluster}.toml")));
-                let record: toml::Table = text.ok()?.parse().ok()?;
-                Some(record.get("agents")?.get(member)?.as_str()?.to_owned())
-            },
-        )
+    /// Returns the host of `member` in the files on this machine.
+    fn recorded_host(&self, cluster: &ClusterId, member: &MemberId) -> Option<String> {
+        let folders = membership::folders(self.args.deployment.as_deref(), &self.session.context);
+        membership::recorded_agents(&folders, cluster).remove(member).map(|it| it.host)
     }
 
     /// Returns the hosts that `name` stands for: `coordinator/ID`, or a member of any of `clusters`.
@@ -111,7 +105,7 @@ impl Guide<'_> {
             moved
                 .and_then(|address| host(address.agent))
                 .or_else(|| of_coordinator(charter.host_of(line.key.name())?))
-                .or_else(|| host(self.recorded_address(&line.cluster, name)?))
+                .or_else(|| self.recorded_host(&line.cluster, &line.member))
         }));
         hosts.dedup();
         hosts
