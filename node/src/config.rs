@@ -7,6 +7,7 @@ mod consent;
 mod include;
 pub mod managed;
 mod member;
+pub mod moved;
 pub(crate) mod peer_statements;
 mod probe;
 mod signals;
@@ -29,6 +30,7 @@ use quorate_systems as systems;
 use serde::Deserialize;
 use thiserror::Error;
 
+pub use self::include::Read;
 pub use self::member::MemberService;
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
@@ -143,7 +145,7 @@ struct File {
     endpoints: Vec<EndpointConfig>,
     tls: TlsFiles,
     playbooks: Option<PathBuf>,
-    /// Already merged in by [`include::read`].
+    /// Already merged in by [`include::merge`].
     #[serde(rename = "include")]
     _include: Option<PathBuf>,
     /// Read by the program that sets up logging, through [`Config::document`].
@@ -235,7 +237,18 @@ impl Config {
     /// # Errors
     /// A file is unreadable or does not fit `T`.
     pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
-        settings::with_overrides(include::read(path)?).map_err(|why| include::unreadable(path, why))
+        let read = |path: &Path| path.is_file().then(|| settings::read(path)).transpose();
+        let table = include::merge(path, settings::read(path), &read)?;
+        settings::with_overrides(table).map_err(|why| include::unreadable(path, why))
+    }
+
+    /// Returns the settings of the files alone, unchecked. `read` parses a file, if it exists.
+    ///
+    /// # Errors
+    /// A file is missing or unreadable.
+    pub fn written(path: &Path, read: Read<'_>) -> Result<toml::Table, ConfigError> {
+        let main = read(path).and_then(|it| it.ok_or_else(|| "there is no such file".to_owned()));
+        include::merge(path, main, read)
     }
 
     /// Builds this agent's adapters: one for each table, and the built-in readmit and process

@@ -28,6 +28,16 @@ def edited(host: Host, path: str, old: str, new: str) -> Iterator[None]:
         save(original)
 
 
+@contextmanager
+def drop_in(host: Host, unit: str, name: str, lines: str) -> Iterator[None]:
+    """Gives the unit further lines for a while."""
+    path = f"/etc/systemd/system/{unit}.d/{name}.conf"
+    host.put(path, f"[Service]\n{lines}\n")
+    host.run("systemctl daemon-reload")
+    yield
+    host.run(f"rm {path}; systemctl daemon-reload")
+
+
 class Recipe(ABC):
     """Keeps its state on the hosts, because a resumed test creates it anew."""
 
@@ -41,8 +51,6 @@ class Recipe(ABC):
     """The member's configuration files and folders."""
     data: tuple[str, ...]
     """The directories that the member writes."""
-    installer = "unit"
-    """The first argument of `quorate-install`."""
     packages = ""
     """A folder of unpacked packages among the programs, whose /usr the members' hosts get."""
     gets_new_host = False
@@ -79,7 +87,7 @@ class Recipe(ABC):
         return self.members[0]
 
     def prepare_agent(self, host: Host) -> None:
-        """Takes the steps that the manual lists between `quorate-install` and the agent's start."""
+        """Takes the steps that the manual lists between `quorate up --no-start` and the agent's start."""
         return
 
     def faults(self, host: Host) -> Iterator[str]:
@@ -88,6 +96,11 @@ class Recipe(ABC):
         `doctor` must print it, or a refusal of `system arm` if the pattern begins with `arm:`.
         """
         return iter(())
+
+    def changes(self, host: Host) -> Iterator[str]:
+        """Changes the set-up of an armed follower. Yields a pattern for each change that cannot just apply."""
+        with drop_in(host, self.unit, "zz", "ExecStart=\nExecStart=/bin/sh -c 'exec sleep 9'"):
+            yield "zz.conf bypasses its gate"
 
     def prepare_rejoin(self, host: Host) -> None:
         """Takes the steps that the manual lists for a lost host that has returned."""

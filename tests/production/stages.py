@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,7 @@ STAGES = [
     "faults",
     "arm",
     "ready",
+    "change",
     "outage",
     "recover",
     "boot",
@@ -87,6 +89,13 @@ def check_confinement(host: Host, unit: str, read_only: tuple[str, ...]) -> None
         host.run(f"test -e /proc/{pid}/root{path} -a ! -w /proc/{pid}/root{path}")
 
 
+def check_unchanged(host: Host, folder: str) -> None:
+    before = unit_property(host, "quorate-agent", "MainPID")
+    report = json.loads(host.run(f"quorate up {folder} -o json"))
+    check(not report["changed"], f"a second installation on {host.name} has changed {report['changes']}")
+    check(before == unit_property(host, "quorate-agent", "MainPID"), f"the agent of {host.name} was restarted")
+
+
 class Adoption:
     def __init__(self, system: Recipe) -> None:
         self.system = system
@@ -145,13 +154,14 @@ class Adoption:
         )
         for number, host in enumerate(COORDINATORS, 1):
             ADMIN.send(f"prod/coordinator-{number}", host)
-            host.show(f"quorate-install coordinator coordinator-{number}; systemctl enable --now quorate-coordinator")
+            host.show(f"quorate up coordinator-{number}")
             check_confinement(host, "quorate-coordinator", ("/etc/quorate",))
         for host in MEMBERS:
             ADMIN.send(f"prod/agent-{host.name}", host)
-            host.show(f"quorate-install {system.installer} agent-{host.name}")
+            host.show(f"quorate up --no-start agent-{host.name}")
             system.prepare_agent(host)
-            host.show("systemctl enable --now quorate-agent")
+            host.show("quorate up /etc/quorate/agent")
+            check_unchanged(host, f"agent-{host.name}")
             self.check_only_watched(host)
         await_health()
         ADMIN.show(f"{QUORATE} status; {QUORATE} doctor")
@@ -209,6 +219,21 @@ class Adoption:
 
         eventually("doctor is satisfied", is_ready, 90)
         ADMIN.show(f"{QUORATE} doctor")
+
+    def change(self) -> None:
+        """A change of a follower's unit applies from its next start, or `status --check` and `doctor` name it."""
+        host = self.follower()
+        check_unchanged(host, "/etc/quorate/agent")
+        # The host has no client configuration.
+        host.run("quorate status --check")
+        check("sudo" in host.run("! quorate status 2>&1", "nobody"), "status does not say who can ask")
+        for pattern in self.system.changes(host):
+            status = f"! {QUORATE} status --check > said && grep -E {shlex.quote(pattern)} said"
+            print(eventually(f"status names {pattern}", partial(ADMIN.run, status), 90))
+            print(*eventually(f"doctor names {pattern}", partial(named_by_doctor, f"^failed .*{pattern}"), 90))
+        eventually("status is satisfied", lambda: ADMIN.succeeds(f"{QUORATE} status --check"), 90)
+        check_unchanged(host, "/etc/quorate/agent")
+        self.client.verify(MEMBERS)
 
     def outage(self) -> None:
         """The client goes on writing. Of a quorum, the leader survives, because only it must have every write."""

@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit evidence checklist \
-         upgrade deployment background door join description membership settle local proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment background install door join description membership settle local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (
@@ -189,6 +189,8 @@ const MAY_NAME_A_SYSTEM: &[&str] = &[
     "node/src/remediations/failover/isolate.rs",
     // nostream reports the state of the Redis that it depends on.
     "node/systems/src/nostr/nostream.rs",
+    // The files that the systems' packages need on an armed host.
+    "cli/ops/src/install/systems.rs",
     // The flags of `init`, and the file names of the shipped playbooks.
     "cli/src/command/init/system.rs",
     "cli/ops/src/description/options.rs",

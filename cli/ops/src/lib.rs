@@ -28,6 +28,7 @@ pub mod files;
 pub mod guide;
 pub mod hosts;
 pub mod incarnation;
+pub mod install;
 pub mod join;
 pub mod local;
 pub mod mailbox;

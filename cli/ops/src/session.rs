@@ -13,6 +13,8 @@ use quorate_attest::signed::Signed;
 use quorate_client::authorities::Authorities;
 use quorate_client::config::{self, ClientFile, timeouts};
 use quorate_client::directory::DirectoryCache;
+use quorate_node::config::{Config, EndpointConfig, TlsFiles};
+use quorate_platform::file;
 use quorate_platform::identity::Identity;
 use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{Client, Endpoint, Transport};
@@ -20,6 +22,7 @@ use quorate_proto::pb::v1::{
     Consistency, Fact, GetCharterRequest, ListFactsRequest, ListFactsResponse,
     ListIncidentsRequest, ListIncidentsResponse, View,
 };
+use serde::Deserialize;
 
 use crate::failure::{Failure, chain};
 use crate::{files, tls};
@@ -117,10 +120,47 @@ impl Context {
         if let Some(learned) = &context.learned {
             context.removed = learned.extend(&mut context.endpoints);
         }
+        if context.endpoints.is_empty() && options.only_reads {
+            context = Self::of_agent(Path::new(files::AGENT_CONFIG))?.unwrap_or(context);
+        }
         if let Some(identity) = &options.identity {
             context.identity = Some(identity.clone());
         }
         Ok(context)
+    }
+
+    /// Returns the coordinators and the identity of the agent that is installed with the file `config`, if
+    /// there is one. An agent's identity can read, but cannot sign for an operator.
+    fn of_agent(config: &Path) -> Result<Option<Self>, Failure> {
+        #[derive(Deserialize)]
+        struct Agent {
+            endpoints: Vec<EndpointConfig>,
+            tls: TlsFiles,
+            charter: PathBuf,
+        }
+        match std::fs::File::open(config).map_err(|error| error.kind()) {
+            Err(std::io::ErrorKind::PermissionDenied) => {
+                let why = format!(
+                    "no coordinators are configured, and this user cannot read {}",
+                    config.display()
+                );
+                return Err(Failure::config(why).help(
+                    "repeat this command with sudo, or set QUORATE_CONFIG to an operator's config.toml",
+                ));
+            }
+            Err(_) => return Ok(None),
+            Ok(_) => {}
+        }
+        let agent: Agent =
+            Config::document(config).map_err(|why| Failure::config(why.to_string()))?;
+        let words = agent.endpoints.iter().map(|it| format!("{}={}", it.id, it.address));
+        let folder = file::parent(config);
+        Ok(Some(Self {
+            endpoints: endpoints(&Vec::from_iter(words))?,
+            identity: Some(file::parent(&folder.join(agent.tls.certificate)).to_owned()),
+            charter: Some(folder.join(agent.charter)),
+            ..Self::default()
+        }))
     }
 
     /// Loads the caller's TLS identity, if there is one.

@@ -13,7 +13,9 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
 use quorate_member::host::clock::Clock;
-use quorate_member::host::launch::Launch;
+use quorate_member::host::launch::{Launch, LaunchError};
+use quorate_member::unit_file::{own_command, root_of};
+use quorate_node::app::drift;
 use quorate_node::config::Config;
 use quorate_node::gate::{
     Allowed, Gate, Marks, Means, Refusal, Start, alone_launch, check_not_alone,
@@ -26,12 +28,11 @@ use quorate_proto::boot_wait::WaitStatus;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::START_AGENT;
 use quorate_systems as systems;
-use quorate_systems::directory::check_data_directory;
 use quorate_systems::system_file::{FileStart, StartRefused};
 use serde::Serialize;
 
 use super::{hosts, permit};
-use crate::env::{Env, block_on};
+use crate::env::{Env, block_on, runtime};
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
@@ -47,6 +48,7 @@ const POLL: Duration = Duration::from_millis(250);
 #[command(after_help = "\
 Examples:
   quorate gate --config /etc/quorate/agent/agent.toml -- etcd --data-dir /var/lib/etcd
+  quorate gate --config /etc/quorate/agent/agent.toml --unit etcd.service
   quorate gate --config agent.toml --alone-argument=--single -- ledger --data n1
   quorate gate --config /etc/quorate/agent/agent.toml
 
@@ -68,13 +70,16 @@ pub(crate) struct GateArgs {
     /// Start the member by the `command` of the agent's system file
     #[arg(long, conflicts_with = "command")]
     system_command: bool,
+    /// Start the member by the `ExecStart=` that this systemd unit has without the gate
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["command", "system_command"])]
+    unit: Option<String>,
     /// If neither coordinators nor peers can confirm the start, request a permit and wait this long
     #[arg(long, value_name = "SPAN", value_parser = parse_span, env = permit::WAIT_VARIABLE)]
     wait_for_permit: Option<Duration>,
     /// Wait without a time limit even if there is no command
     #[arg(long)]
     wait: bool,
-    /// For the installer: only print the program's data directory, if the system file's default is unused
+    /// For the installer: only print the directory to which the member's data has moved
     #[arg(long, hide = true)]
     moved_data: bool,
     /// The member's start command and its arguments; no shell is involved
@@ -119,16 +124,10 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     let invalid = Failure::config;
     let file = gate.file_start(&config).map_err(invalid)?;
     if args.moved_data {
-        return file.map_or(Ok(Exit::Ok), |file| block_on(print_moved_data(&file, env)));
+        return block_on(print_moved_data(&config, env));
     }
-    let (program, launch) = if args.system_command {
-        let why = "--system-command needs [adapter.system], and `command` in its file";
-        let own =
-            file.as_ref().and_then(FileStart::command).ok_or_else(|| invalid(why.to_owned()))?;
-        (Some(own.0), own.1)
-    } else {
-        (args.command.first().cloned(), Launch::new(&args.command, std::env::vars_os(), None))
-    };
+    let launch = command_of(args, file.as_ref(), &config)?;
+    let program = launch.command.first().cloned();
     config.record_start(&launch);
     if gate.stands_aside(&config) {
         return start_unchecked(program, launch, env);
@@ -201,14 +200,31 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     Err(Failure::file(program.as_ref(), launch.exec()))
 }
 
-fn unit_command(config: &Config) -> Option<Launch> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    runtime.block_on(config.ungated_unit_command())
+/// Returns the start that the arguments ask for. It has no program if the gate only answers.
+fn command_of(
+    args: &GateArgs,
+    file: Option<&FileStart>,
+    config: &Config,
+) -> Result<Launch, Failure> {
+    if args.system_command {
+        let why = "--system-command needs [adapter.system], and `command` in its file";
+        return Ok(file.and_then(FileStart::command).ok_or_else(|| Failure::config(why))?.1);
+    }
+    let Some(unit) = &args.unit else {
+        return Ok(Launch::new(&args.command, std::env::vars_os(), None));
+    };
+    let own = own_command(&args.config, unit, std::env::vars_os()).map(systems::as_gated);
+    own.map_err(|why| {
+        closed("unit", &why).with("cluster", &config.cluster).with("member", &config.member)
+    })
 }
 
-async fn print_moved_data(file: &FileStart, env: &Env) -> CommandResult {
-    let moved = file.moved_data().await;
-    let moved = moved.map_err(Failure::config)?;
+fn unit_command(config: &Config) -> Option<Launch> {
+    runtime().ok()?.block_on(config.ungated_unit_command())
+}
+
+async fn print_moved_data(config: &Config, env: &Env) -> CommandResult {
+    let moved = Box::pin(drift::moved_data(config)).await;
     env.printer.raw(moved.unwrap_or_default().as_os_str().as_encoded_bytes())?;
     Ok(Exit::Ok)
 }
@@ -227,16 +243,21 @@ fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> Comm
 /// that no permission is spent on such a start.
 fn check_directory(config: &Config, launch: &Launch) -> Result<(), Failure> {
     let Some(own) = &config.gate.directory else { return Ok(()) };
-    check_data_directory(launch, own).map_err(|other| {
-        Failure::local(LocalReason::GateClosed, chain(&other))
-            .with("why", "directory")
-            .with("cluster", &config.cluster)
-            .with("member", &config.member)
-            .help(
-                "correct whichever does not name the member's data; for a unit, `systemctl cat` \
-                 shows the command, and its last ExecStart= counts",
-            )
-    })
+    let Some(used) = runtime()?.block_on(Box::pin(drift::other_directory(config, launch))) else {
+        return Ok(());
+    };
+    let help = if root_of(&config.file).is_some() {
+        "if the data has moved there, run `sudo quorate up /etc/quorate/agent`, and start the member \
+         again; otherwise correct the member's settings"
+    } else {
+        "correct whichever does not name the member's data; for a unit, `systemctl cat` shows the \
+         command, and its last ExecStart= counts"
+    };
+    let other = LaunchError::OtherDirectory { used, own: own.clone() };
+    Err(closed("directory", &chain(&other))
+        .with("cluster", &config.cluster)
+        .with("member", &config.member)
+        .help(help))
 }
 
 /// Returns the refusal of an ordinary start that has a single-node `setting`.

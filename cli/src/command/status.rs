@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use quorate_node::app::drift;
 use quorate_ops::advice::{Condition, Recovery, examine, restrictions, ungated_hosts};
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::Failure;
@@ -120,7 +121,11 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
     } else {
         env.printer.event(&status)?;
     }
-    Ok(worst(&status.readings))
+    // Such a member serves, but its next start is unguarded or fails.
+    let mut causes = status.conditions.iter().filter_map(|it| it.cause.as_deref());
+    let set_up =
+        if causes.any(|it| drift::CAUSES.contains(&it)) { Exit::Degraded } else { Exit::Ok };
+    Ok(worst(&status.readings).max(set_up))
 }
 
 /// Names the clusters in which nothing is repaired automatically, and their former hosts.

@@ -1,5 +1,7 @@
 //! `quorate up` and `quorate down`: start and stop the deployment that `quorate.toml` describes.
 
+mod folder;
+
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -26,9 +28,15 @@ The first run creates the keys, the charter and the stores in .quorate, beside q
 run creates one again: it starts the daemons that do not run, and restarts an agent whose actions have
 changed. It returns once a decision can be made. The daemons run until `quorate down` or a reboot.")]
 pub(crate) struct UpArgs {
-    /// The directory with quorate.toml, which `quorate init` writes
+    /// The directory with quorate.toml, or a daemon's folder that `quorate init` has written
     #[arg(default_value = ".")]
     dir: PathBuf,
+    /// Install a daemon's folder, but do not start the daemon
+    #[arg(long)]
+    no_start: bool,
+    /// Only list what installing a daemon's folder would change
+    #[arg(long)]
+    dry_run: bool,
 }
 
 /// Arguments of `down`.
@@ -132,6 +140,16 @@ impl View for DownView {
 }
 
 pub(crate) async fn up(args: UpArgs, env: &Env) -> CommandResult {
+    if let Some(role) = quorate_ops::install::role_of(&args.dir) {
+        return folder::run(role, &args.dir, args.dry_run, args.no_start, env);
+    }
+    if args.dry_run || args.no_start {
+        return Err(Failure::usage(format!(
+            "{} has no agent.toml or coordinator.toml",
+            args.dir.display()
+        ))
+        .help("name a daemon's folder that `quorate init` has written"));
+    }
     let local = Local::open(&args.dir).await?;
     let file = local.file()?;
     let changes = Box::pin(local.up(&file, &|words| env.printer.explain(words))).await?;

@@ -40,5 +40,6 @@ pub mod table;
 pub mod text;
 pub mod transport;
 pub mod unit_environment;
+pub mod unit_file;
 
 pub use quorate_scan::{bolt, crc, live, stamp};

@@ -374,7 +374,10 @@ impl Service {
     /// Says how to put the member behind the gate.
     pub fn gate_advice(&self) -> String {
         let place = match &self.manager {
-            Manager::Process(_) | Manager::Unit(_) => self.command_setting(),
+            Manager::Process(_) => self.command_setting(),
+            Manager::Unit(_) => {
+                format!("{}, as `sudo quorate up /etc/quorate/agent` does", self.command_setting())
+            }
             Manager::Commands(_) => {
                 "its container, manifest or service; after a `kubeadm upgrade` without --patches, \
                  apply the patch again"

@@ -1,6 +1,5 @@
 //! A systemd unit: the member's own, or one that it depends on.
 
-use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use super::unit_environment::{self, Variables};
 use crate::host::last_run::Ending;
 use crate::host::launch::Launch;
 use crate::service::Halted;
+use crate::unit_file::{expand, named_in, own_command};
 
 const POLL: Duration = Duration::from_millis(100);
 /// Longer than systemd's default `TimeoutStopSec=`.
@@ -265,7 +265,8 @@ impl MemberUnit {
         }
     }
 
-    /// Reads `ExecStart=` with the unit's environment.
+    /// Reads `ExecStart=` with the unit's environment. A gate that will read the unit's own command is followed
+    /// by that command.
     pub async fn command(&self) -> Result<Launch, String> {
         let read = async {
             let bus = connect(&self.address).await?;
@@ -287,8 +288,16 @@ impl MemberUnit {
             let has_gate = words.iter().any(|word| word == "gate");
             environment.extend(self.variables_of(paths, has_gate).await?);
         }
-        let command: Vec<String> =
-            words.iter().flat_map(|word| expand(word, &environment)).collect();
+        let mut command = Vec::from_iter(words.iter().flat_map(|word| expand(word, &environment)));
+        if let Some(unit) = named_in(&words, "--unit").map(str::to_owned) {
+            let config = PathBuf::from(named_in(&words, "--config").unwrap_or_default());
+            let variables = environment.clone();
+            let own = blocking::on_a_thread(move || own_command(&config, &unit, variables));
+            let own = own.await.map_err(|stopped| stopped.to_string())??;
+            command.pop_if(|last| *last == "--");
+            command.push("--".into());
+            command.extend(own.command);
+        }
         let directory = directory.trim_start_matches(['!', '-']);
         let directory = PathBuf::from(if directory.is_empty() { "/" } else { directory });
         Ok(Launch::new(command, environment, Some(directory)))
@@ -344,18 +353,6 @@ impl MemberUnit {
             format!("cannot {verb} {name}: {why}; check that the agent's user may manage this unit")
         })
     }
-}
-
-/// Expands a word as systemd does: `$NAME` into words, `${NAME}` in place.
-fn expand(word: &str, variables: &Variables) -> Vec<String> {
-    if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
-        let value = variables.get(OsStr::new(name)).map(|it| it.to_string_lossy());
-        return value.unwrap_or_default().split_whitespace().map(str::to_owned).collect();
-    }
-    let expanded = variables.iter().fold(word.to_owned(), |word, (name, value)| {
-        word.replace(&format!("${{{}}}", name.to_string_lossy()), &value.to_string_lossy())
-    });
-    vec![expanded]
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ mod consent;
 mod coordinators;
 mod cure;
 mod description;
+pub mod drift;
 mod environment;
 mod fences;
 mod first_start;

@@ -163,7 +163,7 @@ impl MemberCommand {
         let mut launch =
             Launch::new(self.words, std::env::vars_os().chain(own), Some(self.directory));
         if kind == Kind::Failover {
-            return Ok(launch);
+            return Ok(quorate_systems::as_gated(launch));
         }
         let Some(file) = gate.file_start(config)? else {
             return alone_launch(config, &launch, &[]).ok_or(NO_STEPS)?.map_err(text);

@@ -10,27 +10,46 @@ use quorate_platform::settings;
 use toml::{Table, Value};
 
 use super::ConfigError;
+use super::moved::{self, Moved};
 
 /// The tables that an included file may hold.
 const TABLES: [&str; 3] = ["member_process", "gate", ADAPTERS];
 /// The table whose entries, `[adapter.NAME]`, are replaced one by one.
 const ADAPTERS: &str = "adapter";
 
-/// Reads the configuration at `path` and the file that it includes, if any.
-pub(super) fn read(path: &Path) -> Result<Table, ConfigError> {
-    let mut main = settings::read(path).map_err(|why| unreadable(path, why))?;
+/// Parses a file of settings, if it exists.
+pub type Read<'a> = &'a dyn Fn(&Path) -> Result<Option<Table>, String>;
+
+/// Completes the `main` settings at `path` by the file that they include, and by a move of the data.
+pub(super) fn merge(
+    path: &Path,
+    main: Result<Table, String>,
+    read: Read<'_>,
+) -> Result<Table, ConfigError> {
+    let mut main = with_included(path, main.map_err(|why| unreadable(path, why))?, read)?;
+    let path = path.with_file_name(moved::FILE);
+    let moved =
+        read(&path).and_then(|it| it.map(|it| settings::convert::<Moved>(it.into())).transpose());
+    if let Some(moved) = moved.map_err(|why| unreadable(&path, why))? {
+        let tables = main.iter_mut().filter(|(key, _)| TABLES.contains(&key.as_str()));
+        tables.for_each(|(_, table)| moved.apply(table));
+    }
+    Ok(main)
+}
+
+fn with_included(path: &Path, mut main: Table, read: Read<'_>) -> Result<Table, ConfigError> {
     let Some(name) = main.get("include") else { return Ok(main) };
     let no_name = || unreadable(path, "`include` must be a file's name in quotes".to_owned());
     let name = name.as_str().ok_or_else(no_name)?.to_owned();
     let included = path.parent().unwrap_or(Path::new(".")).join(&name);
     let refused = |why: String| ConfigError::Name { key: "include", value: name.clone(), why };
-    if !included.is_file() {
+    let Some(tables) = read(&included).map_err(|why| unreadable(&included, why))? else {
         return Err(refused(format!(
             "there is no file {}; copy it from the folder that `quorate init` wrote",
             included.display()
         )));
-    }
-    for (key, value) in settings::read(&included).map_err(|why| unreadable(&included, why))? {
+    };
+    for (key, value) in tables {
         if !TABLES.contains(&key.as_str()) {
             let key = redact::value(&key);
             return Err(refused(format!(

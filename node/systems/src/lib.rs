@@ -64,6 +64,12 @@ pub fn is_gated_system(launch: &Launch) -> bool {
     profiles().filter_map(|it| it.start).any(|check| (check.is_started_by)(launch))
 }
 
+/// Returns `launch` with the sign that it has passed the gate, if a guard on its host asks for one.
+#[must_use]
+pub fn as_gated(launch: Launch) -> Launch {
+    postgres::as_gated(launch)
+}
+
 /// Returns how the named adapter recovers a dead cluster, if its profile says so.
 pub fn declaration(adapter: &str) -> Option<&'static Declaration> {
     profile(adapter)?.declaration.as_ref()

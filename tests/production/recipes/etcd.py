@@ -3,8 +3,8 @@
 import json
 from collections.abc import Iterator
 
-from hosts import Host, eventually
-from recipe import Recipe, edited
+from hosts import Host, check, eventually
+from recipe import Recipe, drop_in, edited
 
 CONFIG = "/etc/etcd/etcd.yaml"
 TLS = "/etc/etcd/tls"
@@ -13,7 +13,6 @@ PASSWORD = "/etc/etcd/quorate.password"
 
 class System(Recipe):
     unit = "etcd.service"
-    installer = "etcd"
     packages = "etcd-newest"
     gets_new_host = True
     port = 2379
@@ -111,6 +110,38 @@ experimental-compact-hash-check-enabled: true{security}
         with edited(host, "/etc/quorate/agent/etcd.toml", self.data[0], "/var/lib/etcd"):
             yield f"limit .*{host.name}.*/var/lib/etcd"
             yield "arm:its data is gone"
+
+    def changes(self, host: Host) -> Iterator[str]:
+        yield from super().changes(host)
+        restart, follow = "systemctl restart etcd", "quorate up /etc/quorate/agent; systemctl start etcd"
+        process = "/proc/$(systemctl show --value --property MainPID etcd)"
+
+        host.run("cp /usr/bin/etcd /usr/local/bin")
+        command = "ExecStart=\nExecStart=/usr/local/bin/etcd $DAEMON_ARGS '--name=${WHO} %p'"
+        with drop_in(host, self.unit, "override", f"Environment=WHO=new\n{command}"):
+            words = host.show(f"{restart}; tr '\\0' '|' < {process}/cmdline; echo").strip()
+            check(words == f"/usr/local/bin/etcd|--config-file|{CONFIG}|--name=new etcd|", f"etcd runs {words}")
+
+        with edited(host, CONFIG, f"{host.address}:2379,https://127.0.0.1:2379", f"{host.address}:2479"):
+            host.show(restart)
+            yield "port 2479"
+        host.show(restart)
+
+        with edited(host, CONFIG, self.data[1], "/srv/etcd-wal/empty"):
+            yield "without its log"
+
+        moved = "/srv/etcd/moved"
+        with edited(host, CONFIG, self.data[0], moved):
+            host.show(f"systemctl stop etcd; mv {self.data[0]} {moved}; ! systemctl start etcd")
+            yield f"keeps the data in {moved}"
+            host.show(follow)
+        host.show(f"systemctl stop etcd; mv {moved} {self.data[0]}; {follow}")
+
+        owned = f"/srv/etcd /srv/etcd-wal {TLS} {PASSWORD}"
+        with drop_in(host, self.unit, "override", "User=daemon"):
+            yield "User= of etcd.service cannot reach the agent"
+            host.show(f"systemctl stop etcd; chown -R daemon {owned}; {follow}")
+        host.show(f"systemctl stop etcd; chown -R etcd {owned}; {follow}")
 
     def prepare_rejoin(self, host: Host) -> None:
         host.show(f"mkdir /srv/old; mv {self.data[0]}/* {self.data[1]}/* /srv/old")

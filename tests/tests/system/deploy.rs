@@ -2,9 +2,11 @@
 //! starts the compose file for real.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::Output;
 
 use quorate_harness::process::isolated;
+
+const GATE: &str = "/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml";
 
 /// Highest exposure that `systemd-analyze security` may say, of 10.
 const EXPOSURE_MAX: &[(&str, f64)] = &[("coordinator", 1.5), ("agent", 4.0)];
@@ -154,6 +156,16 @@ fn the_compose_file_is_accepted_by_compose() {
     }
 }
 
+/// Runs the former installer, which calls `quorate up`, with the staging directory `root`.
+fn installer(root: &Path, kind: &str, folder: &Path) -> Output {
+    let programs = quorate_tests::binary::quorate();
+    let path =
+        format!("{}:/usr/bin:/bin", Path::new(&programs).parent().expect("a folder").display());
+    let mut command = isolated(deploy().join("systemd/install"));
+    command.env("PATH", path).env("DESTDIR", root).arg(kind).arg(folder);
+    command.output().expect("the script runs")
+}
+
 /// The units make everything but their state directory read-only.
 #[test]
 fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsewhere() {
@@ -167,14 +179,15 @@ fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsew
         [("coordinator", "coordinator", "coordinator-1"), ("etcd", "agent", "agent-n1")]
     {
         let root = place.path().canonicalize().expect("a path").join(kind);
-        let install = || {
-            let mut command = Command::new(deploy().join("systemd/install"));
-            command.env("DESTDIR", &root).arg(kind).arg(prod.join(folder));
-            command.output().expect("the script runs")
-        };
-        let first = install();
-        assert!(first.status.success(), "{}", String::from_utf8_lossy(&first.stderr));
-        assert_eq!(install().status.code(), Some(2), "a store in use is never overwritten");
+        let first = installer(&root, kind, &prod.join(folder));
+        assert!(first.status.success(), "{first:?}");
+        let second = installer(&root, kind, &prod.join(folder));
+        assert!(
+            String::from_utf8_lossy(&second.stdout).contains("nothing has changed"),
+            "{second:?}"
+        );
+        let other = installer(&root, kind, &prod.join(folder.replace('1', "2")));
+        assert_eq!(other.status.code(), Some(2), "a store in use is never overwritten");
         assert!(root.join("etc/systemd/system/quorate.slice").is_file());
         let text = std::fs::read_to_string(unit(name)).expect("unit");
         let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).expect(key);
@@ -188,7 +201,7 @@ fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsew
     }
     let drop_in = place.path().join("etcd/etc/systemd/system/etcd.service.d/quorate-gate.conf");
     let drop_in = std::fs::read_to_string(drop_in).expect("etcd's drop-in");
-    assert!(drop_in.contains("gate --config /etc/quorate/agent/agent.toml -- /usr/bin/etcd"));
+    assert!(drop_in.contains(&format!("{GATE} --unit etcd.service --\n")));
 }
 
 #[test]
@@ -205,11 +218,7 @@ fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
         std::fs::create_dir_all(at(name).parent().expect("a folder")).expect("a folder");
         std::fs::write(at(name), text).expect("a file");
     }
-    let install = || {
-        let mut command = Command::new(deploy().join("systemd/install"));
-        command.env("DESTDIR", at("root")).arg("host").arg(at("host"));
-        command.output().expect("the script runs")
-    };
+    let install = || installer(&at("root"), "host", &at("host"));
     assert_eq!(install().status.code(), Some(2), "a store in use is never overwritten");
     std::fs::remove_file(at("root/var/lib/quorate/store")).expect("the store");
     let second = install();
@@ -218,8 +227,6 @@ fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
     assert!(at("root/etc/quorate/coordinator/coordinator.toml").is_file());
 
     // This leaves what an interrupted installation would, after which somebody started the daemon.
-    std::fs::rename(at("host/coordinator.installed"), at("host/coordinator.installing"))
-        .expect("the marker");
     std::fs::remove_file(at("root/etc/quorate/coordinator/data")).expect("the link");
     std::fs::write(at("root/var/lib/quorate/data/store"), "used").expect("the store");
     assert!(install().status.success());
@@ -233,15 +240,13 @@ fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
 /// gate's drop-in, or the refusal.
 fn install_beside(folder: &Path, files: &[(&str, &str)]) -> Result<String, String> {
     let root = tempfile::tempdir().expect("a directory");
-    let unit = ("lib/etcd.service", "ExecStart=/usr/bin/etcd --name=packaged");
+    let unit = ("lib/etcd.service", "User=etcd\nExecStart=/usr/bin/etcd --name=packaged");
     for (name, text) in [&[unit], files].concat() {
         let path = root.path().join(name.replacen('/', "/systemd/system/", 1));
         std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
         std::fs::write(path, format!("[Service]\n{text}\n")).expect("a file");
     }
-    let mut command = Command::new(deploy().join("systemd/install"));
-    let output = command.env("DESTDIR", root.path()).arg("etcd").arg(folder).output();
-    let output = output.expect("the script runs");
+    let output = installer(root.path(), "etcd", folder);
     if !output.status.success() {
         assert!(!root.path().join("etc/quorate").exists(), "a refusal changes nothing");
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
@@ -251,29 +256,27 @@ fn install_beside(folder: &Path, files: &[(&str, &str)]) -> Result<String, Strin
 }
 
 #[test]
-fn installing_the_gate_keeps_the_units_own_command_or_refuses() {
-    const GATE: &str = "/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml --";
+fn installing_the_gate_copies_no_command_or_refuses() {
     const OVERRIDE: &str = "etc/etcd.service.d/override.conf";
     let folder = tempfile::tempdir().expect("a directory");
-    std::fs::write(folder.path().join("agent.toml"), "").expect("a file");
+    let agent = "[adapter.systemd]\nunit = 'etcd.service'\n";
+    std::fs::write(folder.path().join("agent.toml"), agent).expect("a file");
     let install = |files: &[(&str, &str)]| install_beside(folder.path(), files);
     let flags = "ExecStart=\nExecStart = -/opt/etcd \\\n# a comment\n--config-file '/a b' $MORE %H";
     let hidden = ("lib/etcd.service.d/override.conf", "ExecStart=\nExecStart=/hidden");
     let earlier = ("run/etcd.service.d/10.conf", "ExecStart=\nExecStart=/earlier");
-    for (files, expected) in [
-        (&[][..], format!("{GATE} /usr/bin/etcd --name=packaged")),
-        (&[("etc/etcd.service", "ExecStart=/own/etcd")], format!("{GATE} /own/etcd")),
-        (
-            &[(OVERRIDE, flags), hidden, earlier],
-            format!("-{GATE} /opt/etcd  --config-file '/a b' $MORE %H"),
-        ),
+    for (files, prefix) in [
+        (&[][..], ""),
+        (&[("etc/etcd.service", "ExecStart=+/own/etcd")], "+"),
+        (&[(OVERRIDE, flags), hidden, earlier], "-"),
     ] {
         let drop_in = install(files).expect("it is installed");
-        assert!(drop_in.contains(&format!("\nExecStart=\nExecStart={expected}\n")), "{drop_in}");
+        let lines = format!("\nExecStart=\nExecStart={prefix}{GATE} --unit etcd.service --\n");
+        assert!(drop_in.contains(&lines), "{drop_in}");
     }
     install(&[(OVERRIDE, "Environment=ETCD_NAME=n1\nUnsetEnvironment=ETCD_NAME")])
         .expect("no conflict");
-    let gated = format!("TimeoutSec=0\nExecStart=\nExecStart={GATE} /opt/etcd");
+    let gated = format!("TimeoutSec=0\nExecStart=\nExecStart={GATE} -- /opt/etcd");
     let drop_in = install(&[(OVERRIDE, &gated)]).expect("it is installed");
     assert!(!drop_in.contains("\nExecStart") && !drop_in.contains("\nTimeout"), "{drop_in}");
     let forking = install(&[(OVERRIDE, "Type=forking\nTimeoutSec=9")]).expect("it is installed");
@@ -283,7 +286,7 @@ fn installing_the_gate_keeps_the_units_own_command_or_refuses() {
         ((OVERRIDE, "ExecStart=/second"), "exactly one ExecStart="),
         ((OVERRIDE, "ExecStart=\nExecStart=@/opt/etcd name"), "remove it"),
         ((OVERRIDE, "Environment=A=b ETCD_NAME=n1"), "add UnsetEnvironment=ETCD_NAME"),
-        ((OVERRIDE, "User=kv"), "give it User=etcd"),
+        ((OVERRIDE, "DynamicUser=yes"), "give it User=etcd"),
     ] {
         let refusal = install(&[file]).expect_err(next_step);
         assert!(refusal.contains(next_step), "{refusal}");
@@ -299,9 +302,8 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
     let file = "data = '/srv/store'\nunit = 'store.service'\nprobe = 'tcp://{address}'\n\
                 [read]\nrunning = 'store state'\n[alone]\narguments = ['--single']\n\
                 [test]\ncommand = 'stored'\nwrite = 'store put {key}'\nread = 'store list'\n";
-    let gate = "ExecStart=/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml";
     for (name, more, start) in [
-        ("own", "", "-- /usr/bin/stored --fast"),
+        ("own", "", "--unit store.service --"),
         ("files", "command = '''\nstored --peers {hosts}'''\n", "--system-command --"),
     ] {
         std::fs::write(at("store.toml"), format!("{more}{file}")).expect("the file");
@@ -316,13 +318,10 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
         let units = format!("{name}-root/etc/systemd/system");
         std::fs::create_dir_all(at(&units)).expect("a folder");
         std::fs::write(at(&units).join("store.service"), unit).expect("the unit");
-        let mut install = Command::new(deploy().join("systemd/install"));
-        install.arg("unit").arg(at(name).join("agent-n1"));
-        let installed =
-            install.env("DESTDIR", at(&format!("{name}-root"))).output().expect("it runs");
+        let installed = installer(&at(&format!("{name}-root")), "unit", &at(name).join("agent-n1"));
         assert!(installed.status.success(), "{installed:?}");
         let drop_in = read(&format!("{units}/store.service.d/quorate-gate.conf"));
-        assert!(drop_in.contains(&format!("ExecStart=\n{gate} {start}\n")), "{drop_in}");
+        assert!(drop_in.contains(&format!("ExecStart=\nExecStart={GATE} {start}\n")), "{drop_in}");
         let agent = read(&format!("{units}/quorate-agent.service.d/member.conf"));
         assert!(agent.contains("User=store\n") && agent.contains("=\"-/srv/store\""), "{agent}");
         let rule = read(&format!("{name}-root/etc/polkit-1/rules.d/50-quorate-member.rules"));
@@ -333,4 +332,9 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
 #[test]
 fn a_watching_agent_gets_the_gate_and_its_rights_only_while_it_is_armed() {
     quorate_tests::manual::run_script(&["system/install_watching"], "", "2m");
+}
+
+#[test]
+fn a_member_runs_its_units_present_command_and_an_older_copy_loses_no_flag() {
+    quorate_tests::manual::run_script(&["system/install_again"], "", "2m");
 }

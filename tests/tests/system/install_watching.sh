@@ -4,6 +4,14 @@
 units=staged/etc/systemd/system
 rights=$units/quorate-agent.service.d/member.conf
 installer() { DESTDIR=$PWD/staged "$ROOT/deploy/systemd/install" "$@"; }
+agent=staged/etc/quorate/agent
+# Changes the mode files as `quorate system arm` and `disarm` do, and lets the installation follow.
+become() {
+    rm -f "$agent"/{watching,arming}
+    local mode
+    for mode; do touch "$agent/$mode"; done
+    DESTDIR=$PWD/staged quorate up "$agent"
+}
 only_watches() {
     grep -qxF "ReadOnlyPaths=$expected" "$rights"
     if grep -r '^ReadWritePaths' "${rights%/*}"; then exit 1; fi
@@ -19,22 +27,19 @@ while IFS='|' read -r kind unit written expected; do
     installer "$kind" folder
     only_watches
     for _ in 1 2; do
-        installer arm /etc/quorate/agent
+        become
         [ "$(grep -F "$expected" "$rights")" = "ReadWritePaths=$expected" ]
-        grep -qx 'ExecStart=/usr/bin/quorate gate --config [^ ]* -- /usr/bin/member' "$units/$unit.d/quorate-gate.conf"
+        grep -qx 'ExecStart=/usr/bin/quorate gate --config [^ ]* --unit '"$unit --" "$units/$unit.d/quorate-gate.conf"
         grep -q "\"$unit\"" staged/etc/polkit-1/rules.d/*
     done
     # Only the mode files say that `quorate system disarm` has done its checks.
-    touch staged/etc/quorate/agent/arming
-    for mode in watching arming; do
-        refused 'run .quorate system disarm' installer disarm /etc/quorate/agent
-        rm "staged/etc/quorate/agent/$mode"
-    done
+    become watching arming
+    test -e "$units/$unit.d/quorate-gate.conf"
+    become arming
     refused 'run .quorate system disarm' installer disarm /etc/quorate/agent
     test -e "$units/$unit.d/quorate-gate.conf"
-    touch staged/etc/quorate/agent/watching
     for _ in 1 2; do
-        installer disarm /etc/quorate/agent
+        become watching
         only_watches
     done
 done << 'END'
@@ -54,14 +59,12 @@ echo "pg_ctl_options = '-t 90' # a remark" | tee before > "$options"
 printf '[gate]\ndirectory = "/srv/a"\n[adapter.systemd]\nunit = "%s"\n' "$unit" > folder/agent.toml
 installer unit folder
 for _ in 1 2; do
-    installer arm /etc/quorate/agent
+    become
     [ "$(cut -d "'" -f 2 "$options" | xargs)" = '-t 90 -t 90 -p /etc/postgresql-common/quorate-postgres' ]
-    grep -q '%i start --options=--quorate.gate=passed$' "$units/$unit.d/quorate-gate.conf"
+    grep -q 'quorate.gate=passed' "$units/$unit.d/quorate-gate.conf"
     test -x staged/etc/postgresql-common/quorate-postgres
 done
-installer disarm /etc/quorate/agent
+become watching
 cmp before "$options"
 test ! -e staged/etc/postgresql-common/quorate-postgres
-
-refused 'is not the installed agent' installer arm folder
 echo passed

@@ -1,27 +1,27 @@
 //! Starts the daemons of a host that has joined: as systemd's services, or in the background.
 
+use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
-use std::{env, fs, io};
 
 use quorate_platform::file;
 
 use super::accept::Joined;
 use super::keys::is_in_use;
 use crate::background::{Daemon, Started};
-use crate::failure::{Failure, LocalReason};
+use crate::failure::Failure;
+use crate::install::{self, Machine, Role, Run};
 
-const INSTALLER: &str = "quorate-install";
 /// The file that says that a directory's folders have become services.
 const INSTALLED: &str = "installed";
 /// A daemon that refuses its configuration or finds its port taken usually ends within this time.
 const FAILS_WITHIN: Duration = Duration::from_secs(3);
 
-/// Returns the installer if systemd runs this host, as sd_booted(3) tells.
-pub(crate) fn installer(directory: &Path) -> Result<Option<PathBuf>, Failure> {
-    if !Path::new("/run/systemd/system").exists() {
+/// Returns the machine, if systemd runs it.
+pub(crate) fn installer(directory: &Path) -> Result<Option<Machine>, Failure> {
+    let machine = Machine::from_env();
+    if !machine.has_services() {
         return Ok(None);
     }
     let refused = |need: &str, step: &str| {
@@ -40,15 +40,7 @@ pub(crate) fn installer(directory: &Path) -> Result<Option<PathBuf>, Failure> {
     {
         return Err(refused("a directory outside their own", "name another one with --into"));
     }
-    let path = env::var_os("PATH").unwrap_or_default();
-    let folders = env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
-    let found = folders.map(|folder| folder.join(INSTALLER)).find(|it| it.is_file());
-    found.map(Some).ok_or_else(|| {
-        refused(
-            INSTALLER,
-            "install Quorate's package, or link deploy/systemd/install under that name into PATH",
-        )
-    })
+    Ok(Some(machine))
 }
 
 pub(crate) fn is_installed(directory: &Path) -> bool {
@@ -56,13 +48,13 @@ pub(crate) fn is_installed(directory: &Path) -> bool {
 }
 
 /// Installs and starts the services from the folders in `directory`.
-pub(crate) fn install(installer: &Path, directory: &Path) -> Result<(), Failure> {
-    let absolute =
-        std::path::absolute(directory).map_err(|error| Failure::file(directory, error))?;
-    let status = Command::new(installer).arg("host").arg(absolute).stdout(io::stderr()).status();
-    if !status.map_err(|error| Failure::file(installer, error))?.success() {
-        return Err(Failure::local(LocalReason::ServerFailed, format!("{INSTALLER} has failed"))
-            .help("correct the error above, and repeat this command"));
+pub(crate) fn install(machine: &Machine, directory: &Path) -> Result<(), Failure> {
+    for role in [Role::Agent, Role::Coordinator] {
+        let folder = directory.join(role.as_str());
+        if folder.exists() {
+            install::install(machine, role, &folder, Run::Real)?;
+            machine.start(role, Run::Real)?;
+        }
     }
     let marker = directory.join(INSTALLED);
     fs::write(&marker, "").map_err(|error| Failure::file(&marker, error))

@@ -17,7 +17,7 @@ use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::arm;
 use quorate_ops::guide::arm::host::{Host, Programs, Restart};
 use quorate_ops::guide::console::Pending;
-use quorate_platform::file;
+use quorate_ops::install::{self, Machine, Role};
 use serde::Serialize;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
@@ -70,9 +70,6 @@ struct Subject {
     /// Change this host, whose agent has this configuration, instead of amending the charter
     #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "keys", "file", "dry_run"])]
     config: Option<PathBuf>,
-    /// The script that changes the units [default: quorate-install, for an agent in /etc/quorate]
-    #[arg(long, value_name = "FILE", requires = "config")]
-    installer: Option<PathBuf>,
     /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
@@ -118,11 +115,12 @@ fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {
     let _lock = lock(path)?;
     let gate =
         &Gate::of(config, Clock::system()).map_err(|error| Failure::config(chain(&error)))?;
-    let is_installed = path.canonicalize().is_ok_and(|path| path == Path::new(AGENT_CONFIG));
-    let installer = subject.installer.as_deref();
-    let installer = installer.or(is_installed.then_some(Path::new("quorate-install")));
+    let machine = Machine::from_env();
+    let installed = machine.folder(Role::Agent).join("agent.toml").canonicalize().ok();
+    let is_installed = path.canonicalize().is_ok_and(|it| Some(it) == installed);
+    let machine = (is_installed && machine.has_services()).then_some(machine);
     let rehearses = arming.is_some_and(|args| !args.no_rehearsal);
-    let programs = &HostPrograms { config, installer, rehearses, agent: OnceCell::new(), env };
+    let programs = &HostPrograms { config, machine, rehearses, agent: OnceCell::new(), env };
     let start_limit = arming.map_or(Duration::ZERO, |args| args.start_timeout);
     let host = Host { config, gate, console: env, programs, start_limit };
     match asked {
@@ -210,23 +208,19 @@ async fn interrupt() -> Result<(), Failure> {
 
 struct HostPrograms<'a> {
     config: &'a Config,
-    installer: Option<&'a Path>,
+    /// The machine on which the agent is installed, if it is.
+    machine: Option<Machine>,
     rehearses: bool,
     agent: OnceCell<Rights>,
     env: &'a Env,
 }
 
 impl Programs for HostPrograms<'_> {
-    fn install(&self, verb: &'static str) -> Pending<'_, ()> {
-        Box::pin(async move {
-            let Some(installer) = self.installer else { return Ok(()) };
-            let help =
-                "run this as root; without the package, give --installer deploy/systemd/install";
-            let printed =
-                run(Command::new(installer).arg(verb).arg(file::parent(&self.config.file))).await;
-            printed.map_err(|it| it.help(help))?.lines().for_each(|it| self.env.printer.say(it));
-            Ok(())
-        })
+    fn install(&self, is_armed: bool) -> Result<(), Failure> {
+        let Some(machine) = &self.machine else { return Ok(()) };
+        let outcome = install::switch(machine, is_armed)?;
+        outcome.notes.iter().for_each(|note| self.env.printer.say(note));
+        if outcome.restart { machine.restart(Role::Agent) } else { Ok(()) }
     }
 
     fn rehearse(&self) -> Pending<'_, ()> {
@@ -274,18 +268,18 @@ impl Programs for HostPrograms<'_> {
                 Some(agent) => Command::from(agent.on_this_host(&own)),
                 None => Command::new(own),
             };
-            run(command.args(["agent", "start-member", "--config"]).arg(file)).await.map(drop)
+            run(command.args(["agent", "start-member", "--config"]).arg(file)).await
         })
     }
 }
 
-/// Runs `command` out of the reach of Ctrl-C, and returns its output.
-async fn run(command: &mut Command) -> Result<String, Failure> {
+/// Runs `command` out of the reach of Ctrl-C.
+async fn run(command: &mut Command) -> Result<(), Failure> {
     let program = &PathBuf::from(command.as_std().get_program());
     command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
     let output = command.output().await.map_err(|why| Failure::file(program, why))?;
     if output.status.success() {
-        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+        return Ok(());
     }
     let cause = String::from_utf8_lossy(&output.stderr);
     let why = format!("{} failed: {}", program.display(), cause.trim());

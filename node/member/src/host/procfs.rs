@@ -47,7 +47,9 @@ impl Running {
     pub fn is_at_gate(self) -> bool {
         let words = command_line(self.pid);
         words.get(1).is_some_and(|word| word == "gate")
-            && words.iter().any(|word| word == "--" || word == "--system-command")
+            && words
+                .iter()
+                .any(|word| ["--", "--unit", "--system-command"].contains(&word.as_str()))
     }
 
     /// Returns the time since its start.

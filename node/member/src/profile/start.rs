@@ -15,6 +15,8 @@ pub struct StartCheck {
     pub is_started_by: fn(&Launch) -> bool,
     /// Returns the data directory that the command would use, if it shows one.
     pub data_directory: fn(&Launch) -> Option<String>,
+    /// Returns the ports at which the command would serve clients, as far as it shows them.
+    pub client_ports: fn(&Launch) -> Vec<String>,
     /// The setting that starts a member as a single-node cluster, if the system has one.
     pub alone: Option<AloneSetting>,
     /// Returns the start of a readmitted member on this directory, which must not found a cluster.
@@ -34,6 +36,7 @@ impl StartCheck {
         Self {
             is_started_by,
             data_directory,
+            client_ports: |_| Vec::new(),
             alone: None,
             join_only: |launch, _| Ok(launch),
             founding: |_, _| Ok(None),

@@ -42,7 +42,7 @@ impl Rehearsal<'_> {
         let denied = denied.await.ok().filter(|paths| !paths.is_empty())?;
         let names = list(denied.iter().map(|path| path.display().to_string()));
         let fact = format!("the agent cannot write {names}, which a recovery may need");
-        let fix = "let the agent's user write there, and run `sudo quorate-install arm \
+        let fix = "let the agent's user write there, and run `sudo quorate up \
                    /etc/quorate/agent`, which updates ReadWritePaths=";
         Some(HostCheck::warning(NAME, fact, fix))
     }

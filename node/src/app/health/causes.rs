@@ -17,6 +17,8 @@ use quorate_systems as systems;
 use tokio::sync::watch;
 
 use crate::adapters::Adapters;
+use crate::app::drift;
+use crate::config::Config;
 use crate::gate::loss::ask_in_agent;
 use crate::observe::own_health::OwnRead;
 
@@ -96,6 +98,30 @@ pub(super) async fn search(
     }
 }
 
+/// Keeps `found` current with the changes of the member's unit that its gate cannot follow.
+pub(super) async fn watch_unit(
+    config: &Config,
+    mut phases: watch::Receiver<Phase>,
+    found: &watch::Sender<Option<Trouble>>,
+) {
+    // A system file's checks start programs.
+    let has_commands = config.adapter.contains_key(systems::system_file::NAME);
+    while drift::installed_unit(config).is_some() {
+        let works = *phases.borrow_and_update() == Phase::Well;
+        if let Ok(trouble) =
+            patience::timeout(ASK * 3, Box::pin(drift::find(config, Some(works)))).await
+        {
+            found.send_replace(trouble);
+        }
+        let pause = if has_commands && works { WELL_EVERY } else { SEARCH_EVERY };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            Ok(()) = phases.changed() => {}
+        }
+    }
+    std::future::pending().await
+}
+
 async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<Trouble> {
     match phase {
         Phase::Well => None,
@@ -120,7 +146,7 @@ async fn lost_gate(adapters: &Adapters) -> Option<Trouble> {
         return None;
     }
     let detail = "it starts without its gate, even on wrong data or while it is declared dead";
-    Trouble::new("no-gate", detail, service.gate_advice())
+    Trouble::new(drift::NO_GATE, detail, service.gate_advice())
 }
 
 /// Explains a member that cannot be read because one side refuses the other's certificate.
@@ -232,8 +258,8 @@ pub(super) fn no_peers() -> Option<Trouble> {
 
 pub(super) fn not_ready() -> Option<Trouble> {
     let detail = "it listens on another port, but has not answered clients since its start";
-    let cure =
-        "read its log: it may wait for its peers or a state transfer, or run for maintenance";
+    let cure = "read its log: it may wait for its peers or a state transfer, run for maintenance, or have a \
+         new port, which its address in quorate.toml must then get too";
     Trouble::new("not-ready", detail, cure)
 }
 

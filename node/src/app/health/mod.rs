@@ -32,6 +32,7 @@ use self::causes::{Causes, Phase};
 pub use self::classify::{ProcessState, Signs};
 use self::track::Track;
 use self::work::{Subject, Work};
+use super::drift::{OTHER_PORT, START_REFUSED};
 use super::stops::Stops;
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -52,6 +53,7 @@ const BOOT_LEAD: Duration = Duration::from_secs(30);
 
 /// The watch over the own member.
 pub(super) struct HealthWatch {
+    config: Box<Config>,
     adapters: Adapters,
     stops: Stops,
     clock: Clock,
@@ -63,6 +65,7 @@ pub(super) struct HealthWatch {
     began: Instant,
     phase: watch::Sender<Phase>,
     causes: watch::Sender<Causes>,
+    drift: watch::Sender<Option<Trouble>>,
     has_failed_start: AtomicBool,
 }
 
@@ -77,6 +80,7 @@ impl HealthWatch {
         let configured = super::probes::configured(config);
         Some(Self {
             probe: configured.iter().find(|(member, _)| *member == config.member)?.1.clone(),
+            config: Box::new(config.clone()),
             adapters: adapters.clone(),
             stops,
             clock,
@@ -86,6 +90,7 @@ impl HealthWatch {
             began: Instant::now(),
             phase: watch::Sender::default(),
             causes: watch::Sender::default(),
+            drift: watch::Sender::default(),
             has_failed_start: AtomicBool::new(false),
         })
     }
@@ -99,7 +104,8 @@ impl HealthWatch {
             &self.has_failed_start,
             &self.causes,
         );
-        tokio::join!(Box::pin(search), Box::pin(self.follow()));
+        let unit = causes::watch_unit(&self.config, self.phase.subscribe(), &self.drift);
+        tokio::join!(Box::pin(search), Box::pin(unit), Box::pin(self.follow()));
     }
 
     async fn follow(&self) {
@@ -223,8 +229,17 @@ impl HealthWatch {
             let named = system.or(disk).or(certificate).or_else(|| self.unreadable());
             named.or(failed_start).or(closed_rpc)
         };
-        if health.trouble.is_none() && health.condition == MemberCondition::Participating {
-            health.trouble.clone_from(&self.causes.borrow().ungated);
+        let drift = self.drift.borrow().clone();
+        if health.condition == MemberCondition::Participating {
+            health.trouble =
+                health.trouble.or(drift).or_else(|| self.causes.borrow().ungated.clone());
+        } else if !is_shut_out
+            && !is_held
+            && !health.trouble.as_ref().is_some_and(Trouble::is_damage)
+        {
+            // Every other sign follows from a start that is refused, or from a port that has changed.
+            let explains = |it: &Trouble| [START_REFUSED, OTHER_PORT].contains(&it.cause.as_str());
+            health.trouble = drift.filter(explains).or(health.trouble);
         }
         health.trouble = self.stops.run_while_shut_out().or(health.trouble);
         health.peers = self.identified(track.peers(reading));

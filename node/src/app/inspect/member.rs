@@ -11,6 +11,7 @@ use quorate_proto::inspection;
 use quorate_proto::pb::v1::HostCheck;
 
 use crate::adapters::Adapters;
+use crate::app::drift;
 use crate::config::Config;
 use crate::gate::forecast_start;
 
@@ -35,7 +36,9 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
     });
     let refused = Box::pin(forecast_start(config)).await.err();
     let fix = "correct that before the member is stopped; see docs/reference/gate.md";
-    let gate = Vec::from_iter(refused.map(|why| HostCheck::failed("gate", why, fix)));
+    let drift = Box::pin(drift::find(config, None)).await;
+    let drift = drift.map(|it| HostCheck::failed("gate", it.detail, it.cure));
+    let gate = Vec::from_iter(drift.or(refused.map(|why| HostCheck::failed("gate", why, fix))));
     [read, limits, gate].concat()
 }
 

@@ -49,6 +49,7 @@ pub(crate) fn profile() -> Profile {
         start: Some(StartCheck {
             is_started_by: |launch| etcd_program(launch).is_some(),
             data_directory,
+            client_ports,
             alone: Some(ALONE),
             join_only: join_only::check,
             founding: join_only::founding,
@@ -79,6 +80,12 @@ fn data_directory(launch: &Launch) -> Option<String> {
         launch.program() != Some(program) || launch.find(program).is_some_and(is_script);
     let default = || format!("{}.etcd", settings.get("name").as_deref().unwrap_or("default"));
     settings.get("data-dir").or_else(|| (!may_be_added).then(default))
+}
+
+fn client_ports(launch: &Launch) -> Vec<String> {
+    let urls = EtcdSettings::read(launch).ok().and_then(|it| it.get("listen-client-urls"));
+    let port = |url: &str| Some(url.trim().trim_end_matches('/').rsplit_once(':')?.1.to_owned());
+    urls.unwrap_or_default().split(',').filter_map(port).collect()
 }
 
 fn raise_revision(launch: &Launch, data: &Path) -> Result<(), String> {

@@ -94,7 +94,7 @@ impl Configure for Interface {
             member.warnings.push(warning.clone());
             member.warnings.extend((flag == DENY_LIST).then(|| {
                 format!(
-                    "each agent's user (quorate-agent after quorate-install) must be allowed to write \
+                    "each agent's user (that of the relay's unit, or else quorate-agent) must be allowed to write \
                      the file of {flag} and to run any {RELOAD}; `quorate doctor` checks the file"
                 )
             }));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_member::host::join::join_all;
+use quorate_member::host::launch::Launch;
 use quorate_member::primitive::LIMIT;
 use quorate_platform::file;
 use quorate_proto::pb::v1::HostCheck;
@@ -31,6 +32,14 @@ fn is_unguarded(folder: &Path) -> bool {
     folder.join("start.conf").exists()
         && !has("start.conf", "disabled")
         && !has("pg_ctl.conf", GUARD)
+}
+
+/// Adds the option without which the guard refuses a start by `pg_ctlcluster`.
+pub(crate) fn as_gated(launch: Launch) -> Launch {
+    const PASSED: &str = "--options=--quorate.gate=passed";
+    let words = launch.arguments_of("pg_ctlcluster").filter(|_| launch.script_at().is_none());
+    let has = |wanted: &str| words.iter().flatten().any(|word| word == wanted);
+    launch.with_arguments((has("start") && !has(PASSED)).then(|| PASSED.into()))
 }
 
 /// The answer to `limits.sql`.
@@ -110,7 +119,7 @@ impl Postgres {
         let config = self.config_file().await.ok().filter(|_| self.agent.is_armed())?;
         let found = disk::at(file::parent(&config), |folder| Ok(is_unguarded(folder))).await;
         let fix = if self.unit.is_some() {
-            "run `quorate-install arm /etc/quorate/agent` as root, and keep its line in pg_ctl.conf"
+            "run `sudo quorate up /etc/quorate/agent`, and keep its line in pg_ctl.conf"
         } else {
             "put `disabled` into the cluster's start.conf"
         };

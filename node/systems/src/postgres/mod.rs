@@ -42,6 +42,7 @@ use serde::Deserialize;
 use tokio::sync::Mutex;
 
 use self::client::{Client, split};
+pub(crate) use self::limits::as_gated;
 use self::own::Own;
 
 /// The time limit of one query during an action.

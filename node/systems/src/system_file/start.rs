@@ -75,17 +75,15 @@ impl FileStart {
         Some((words.first()?.into(), Launch::new(words, std::env::vars_os(), folder)))
     }
 
-    /// Returns the program's data directory, if the agent guards only the file's default, and that is
-    /// empty and unused. The installer then corrects the agent's configuration.
-    ///
-    /// # Errors
-    /// `[directories] data` has failed.
-    pub async fn moved_data(&self) -> Result<Option<PathBuf>, String> {
+    /// Returns the data directory that `[directories] data` prints, if the agent guards another one.
+    pub async fn other_directory(&self) -> Option<PathBuf> {
+        Box::pin(self.here.unguarded_data(&self.values)).await.ok()?
+    }
+
+    /// Returns whether the agent guards only the file's default directory, and that is empty.
+    pub fn guards_unused_default(&self) -> bool {
         let default = resolved(Path::new(&self.here.file.data(&self.values)));
-        if default != self.here.data || !self.here.is_empty()? {
-            return Ok(None);
-        }
-        Box::pin(self.here.unguarded_data(&self.values)).await
+        default == self.here.data && self.here.is_empty() == Ok(true)
     }
 
     /// Returns the start alone that the gate has just permitted.

@@ -35,7 +35,7 @@ refused 'only its gate keeps it stopped' disarm 2
 refused 'only its gate keeps it stopped' disarm 2 --anyway
 # A killed disarming leaves this file. Arming then only takes it back.
 touch prod/agent-n2/arming
-says 'n2 is armed' arm 2 --installer /bin/false
+says 'n2 is armed' arm 2
 refused DECLARED_DEAD start_member 2
 grow_back
 quorate system arm "${KEYS[@]}"

@@ -22,10 +22,12 @@ refused 'no process of n3.*--no-restart' arm 3
 by_hand serve 3
 eventually all_participate
 
-# A FAKE installer fails.
-printf '%s\n' '#!/bin/sh' "[ \$1 = disarm ] || { echo 'no polkit' >&2; exit 1; }" > installer
-chmod +x installer
-refused 'no polkit.*was not stopped' arm 1 --installer ./installer
+# The installation fails, because a directory is in the way of the agent's drop-in.
+mkdir -p staged/etc/quorate
+ln -s "$PWD/prod/agent-n1" staged/etc/quorate/agent
+DESTDIR=staged disarm 1
+mkdir staged/etc/systemd/system/quorate-agent.service.d/member.conf.new
+DESTDIR=staged refused 'member.conf.*was not stopped' arm 1
 is_watching 1
 [ "$(pid_of 1)" = "$BEFORE" ]
 holds_all 1
@@ -48,9 +50,13 @@ quorate agent hold --config "$(config 1)" --reason test --wait
 refused 'only its gate keeps it stopped' disarm 1
 exits 7 start_member 1
 
-# A member that is shut out during its arming keeps its gate. The FAKE installer places the hold.
-printf '%s\n' '#!/bin/sh' 'cp prod/agent-n1/data/gate.held prod/agent-n3/data; exit 1' > installer
-refused 'so its gate stays' arm 3 --installer ./installer
+# A member that is shut out during its arming keeps its gate.
+quorate system arm --config "$(config 3)" > arming.log 2>&1 &
+POLL_SECONDS=0.02 eventually test -e prod/agent-n3/arming
+cp prod/agent-n1/data/gate.held prod/agent-n3/data
+kill -TERM $!
+if wait $!; then exit 1; fi
+says 'so its gate stays' cat arming.log
 test -e prod/agent-n3/arming
 
 # Without coordinators, only --anyway disarms, and a held member needs to be wiped first.

@@ -25,8 +25,8 @@ const IN_AN_OUTAGE: &str = "follow `quorate status`; in an outage, add --no-rest
 
 /// The steps that need other programs.
 pub trait Programs {
-    /// Runs the installer's `arm` or `disarm`, if this host was set up with the installer.
-    fn install(&self, verb: &'static str) -> Pending<'_, ()>;
+    /// Installs or removes the gate and the agent's rights, if the agent is an installed service.
+    fn install(&self, is_armed: bool) -> Result<(), Failure>;
     /// Rehearses the recovery on a copy of the member's data.
     fn rehearse(&self) -> Pending<'_, ()>;
     /// Notes the running agent's rights, with which [`Self::start_process`] starts the member.
@@ -65,7 +65,8 @@ impl Host<'_> {
     pub async fn arm(&self, restart: Restart, interrupt: Pending<'_, ()>) -> Result<(), Failure> {
         let before = arming::read(&self.config.file);
         if before == HostMode::Armed {
-            return Ok(());
+            // The member's unit, or Quorate's release, may have changed since.
+            return self.programs.install(true);
         }
         // A killed disarming has not touched the gate, and a decision may still rely on it.
         if arming::was_armed(&self.config.file) {
@@ -76,7 +77,7 @@ impl Host<'_> {
             if let Err(failure) = self.install_gate(member.as_ref()).await {
                 // The gate of a killed arming may be keeping its member out.
                 if before == HostMode::Watching
-                    && let Err(second) = self.programs.install("disarm").await
+                    && let Err(second) = self.programs.install(false)
                 {
                     self.console.say(&format!("The agent may keep its rights: {}", second.message));
                 }
@@ -130,7 +131,7 @@ impl Host<'_> {
         if *is_stopped {
             await_agent(data_dir, report_limit(self.config)).await;
         } else {
-            // The installer has restarted the agent, which must know its member again.
+            // The installer may have restarted the agent, which must know its member again.
             self.check_running(member).await?;
             self.programs.note_rights()?;
             // A member may be serving from memory, with files on which it could not start again.
@@ -175,7 +176,7 @@ impl Host<'_> {
         }
         // The gate stands aside from here on, so the member starts even if the installer fails.
         set_mode(self.config, HostMode::Watching)?;
-        let removed = self.programs.install("disarm").await;
+        let removed = self.programs.install(false);
         if is_stopped && self.participates(Some(member), Duration::ZERO).await.is_err() {
             // A stop may be under way, or a gate may be waiting.
             let stopped = member.stop().await.map_err(refused);
@@ -200,7 +201,7 @@ impl Host<'_> {
         if !self.gate.is_barred() {
             Marks::of(self.config).remove().map_err(|why| refused(why.to_string()))?;
         }
-        self.programs.install("disarm").await
+        self.programs.install(false)
     }
 
     /// Checks that nothing relies on this gate, and keeps later decisions from doing so
@@ -258,7 +259,7 @@ impl Host<'_> {
     }
 
     async fn install_gate(&self, member: Option<&GatedMember>) -> Result<(), Failure> {
-        self.programs.install("arm").await?;
+        self.programs.install(true)?;
         let with_data = Box::pin(GatedMember::with_data(self.config)).await;
         let Some(member) = member.or(with_data.as_ref()) else { return Ok(()) };
         let checked = Box::pin(member.check_start()).await;

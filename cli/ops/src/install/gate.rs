@@ -1,0 +1,322 @@
+//! The drop-in that puts the member's unit behind the gate.
+//!
+//! It holds no part of the member's command. Whatever else a person has written into it, such as flags in the
+//! copy of `ExecStart=` that older releases kept there, moves to a drop-in that is the person's own.
+
+use std::os::unix::fs::MetadataExt as _;
+
+use quorate_member::unit_file::{GATE_DROP_IN, KEPT_DROP_IN, Setting, StartLine, UnitFiles};
+
+use super::machine::{self, PROGRAM, UNITS};
+use super::member::Member;
+use super::{Machine, Work, systems};
+use crate::failure::Failure;
+use crate::files::AGENT_CONFIG;
+
+const HEAD: &str = "\
+# `quorate up` and `quorate system arm` write this file. The gate reads the unit's own ExecStart= at each
+# start, so change the member's command in its unit, or in a drop-in whose name sorts before this one.
+[Unit]
+Wants=quorate-agent.service time-sync.target
+After=quorate-agent.service time-sync.target
+# These are the default dependencies, except that multi-user.target does not wait for this unit. So a gate
+# that waits does not hold up the boot.
+DefaultDependencies=no
+Requires=sysinit.target
+After=sysinit.target basic.target
+Conflicts=shutdown.target
+Before=shutdown.target
+
+[Service]
+";
+/// A member may report ready only with a quorum. The gate extends this timeout for as long as it waits.
+const TIMEOUT: &str = "TimeoutStartSec=5min\n";
+const NO_TIMEOUT: &str = "TimeoutStartSec=infinity\n";
+/// The gate records each start in the agent's state.
+const STATE: &str = "ReadWritePaths=/var/lib/quorate-agent\n";
+/// Begins the record of a socket unit that disarming enables again.
+const DISABLED: &str = "# Disabled: ";
+
+/// The wanted drop-ins of the member's unit.
+#[derive(Default)]
+pub(super) struct Gate {
+    unit: String,
+    /// The gate's drop-in without its record of sockets, or `None` on a watched host.
+    text: Option<String>,
+    /// The sockets that were disabled before.
+    sockets: Vec<String>,
+    /// The lines that move to the person's drop-in.
+    kept: Vec<Setting>,
+    /// What the person must know, if anything changes.
+    notes: Vec<String>,
+}
+
+fn refused(why: &str) -> Failure {
+    let (why, next) = why.split_once("; ").unwrap_or((why, "correct the unit"));
+    Failure::config(why).help(format!("{next}, and then repeat this command"))
+}
+
+impl Gate {
+    /// Computes the drop-ins, or fails if the unit cannot go behind the gate. It changes nothing.
+    pub(super) fn plan(
+        machine: &Machine,
+        member: &Member,
+        is_armed: bool,
+    ) -> Result<Self, Failure> {
+        let Some(name) = &member.unit else { return Ok(Self::default()) };
+        let mut gate = Self { unit: name.clone(), ..Self::default() };
+        let old = machine.read(&gate.path(GATE_DROP_IN))?;
+        let disabled =
+            old.iter().flat_map(|it| it.lines()).filter_map(|it| it.strip_prefix(DISABLED));
+        gate.sockets = disabled.map(str::to_owned).collect();
+        member.files.iter().try_for_each(|unit| gate.keep_edits(unit))?;
+        if is_armed {
+            member.check_installed()?;
+        }
+        let Some(present) = member.files.as_ref().filter(|_| is_armed) else {
+            gate.notes.push(format!("{name} runs without the gate from its next start."));
+            return Ok(gate);
+        };
+        let mut unit = present.without(GATE_DROP_IN);
+        let kept = machine.path(&gate.path(KEPT_DROP_IN));
+        let is_later = |it: &Setting| {
+            it.file.extension().is_some_and(|it| it == "conf")
+                && it.file.file_name() > kept.file_name()
+        };
+        let at = unit.settings.iter().position(is_later).unwrap_or(unit.settings.len());
+        let moved = gate.kept.iter().map(|it| Setting { file: kept.clone(), ..it.clone() });
+        unit.settings.splice(at..at, moved);
+        let line = unit.start().map_err(|why| refused(&why))?;
+        let mut text = HEAD.to_owned();
+        if !line.has_gate() && !unit.has_gate_condition() {
+            check(machine, member, &unit, &line, old.is_none())?;
+            text += &gate.start_line(member, &line);
+        }
+        // A waiting gate cannot extend the timeout of a unit that takes no notifications.
+        if ["forking", "oneshot", "dbus"].contains(&unit.value("Type")) || unit.has_gate_condition()
+        {
+            text += NO_TIMEOUT;
+        } else if unit.value("TimeoutStartSec").is_empty() && unit.value("TimeoutSec").is_empty() {
+            text += TIMEOUT;
+        }
+        if unit.value("ProtectSystem") == "strict" {
+            text += STATE;
+        }
+        if machine.is_live() && old.as_ref().is_none_or(|old| !old.starts_with(&text)) {
+            check_programs(machine, member)?;
+        }
+        gate.text = Some(text);
+        Ok(gate)
+    }
+
+    fn path(&self, drop_in: &str) -> String {
+        format!("{UNITS}/{}.d/{drop_in}", self.unit)
+    }
+
+    fn start_line(&mut self, member: &Member, own: &StartLine) -> String {
+        let unit = &self.unit;
+        let source = if member.system.contains_key("command") {
+            self.notes.push(format!(
+                "{unit} runs the `command` of the system file; change its flags there."
+            ));
+            "--system-command".to_owned()
+        } else {
+            format!("--unit {}", unit.replace('\\', "\\\\"))
+        };
+        let prefix = own.prefix.replace([':', '@', '|'], "");
+        let mark = systems::gate_remark(own);
+        format!(
+            "{mark}ExecStart=\nExecStart={prefix}{PROGRAM} gate --config {AGENT_CONFIG} {source} --\n"
+        )
+    }
+
+    /// Finds what a person has written into the gate's drop-in.
+    fn keep_edits(&mut self, unit: &UnitFiles) -> Result<(), Failure> {
+        let written = [HEAD, TIMEOUT, NO_TIMEOUT, STATE].concat();
+        let is_edit = |it: &&Setting| {
+            it.key != "ExecStart"
+                && !written.lines().any(|line| line == format!("{}={}", it.key, it.value))
+        };
+        let mut alone = unit.clone();
+        alone.settings.retain(|it| it.is_in(GATE_DROP_IN));
+        self.kept.extend(alone.settings.iter().filter(is_edit).cloned());
+        if !alone.list("ExecStart").is_empty() {
+            let copy = alone.start().map_err(|why| refused(&why))?;
+            if let Some(value) = self.edited_command(unit, &copy)? {
+                let line = |value| Setting { value, ..copy.setting.clone() };
+                self.kept.extend([line(String::new()), line(value)]);
+            }
+        }
+        if !self.kept.is_empty() {
+            let (from, to) = (self.path(GATE_DROP_IN), self.path(KEPT_DROP_IN));
+            self.notes.push(format!(
+                "Your changes in {from} are now in {to}, which overrides the unit. Move them into the unit, and delete that file."
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the command that must stay, because `copy` has more than the unit and the gate would give.
+    fn edited_command(
+        &mut self,
+        unit: &UnitFiles,
+        copy: &StartLine,
+    ) -> Result<Option<String>, Failure> {
+        let value = &copy.setting.value;
+        let gate = format!("{}{PROGRAM} gate --config {AGENT_CONFIG} ", copy.prefix);
+        let rest = value.strip_prefix(&gate).unwrap_or_default();
+        if rest == "--system-command --"
+            || rest.replace("\\\\", "\\") == format!("--unit {} --", self.unit)
+        {
+            return Ok(None);
+        }
+        // The gate's own options were edited too.
+        let Some(command) = rest.strip_prefix("-- ") else { return Ok(Some(value.clone())) };
+        let kept = format!("{}{}", copy.prefix, systems::without_mark(command));
+        let Ok(own) = unit.own_start() else { return Ok(Some(kept)) };
+        let (words, own_words) = (copy.member_words(), own.member_words());
+        if words == own_words {
+            return Ok(None);
+        }
+        if !own.is_newer_than(copy) {
+            return Ok(Some(kept));
+        }
+        let name = |word: &str| word.split('=').next().map(str::to_owned);
+        let is_lost = |word: &&&str| {
+            word.starts_with('-') && !own_words.iter().any(|it| name(it) == name(word))
+        };
+        let (from, origin) = (self.path(GATE_DROP_IN), own.setting.file.display());
+        if let Some(lost) = words.iter().find(is_lost).and_then(|word| name(word)) {
+            return Err(refused(&format!(
+                "ExecStart= in {origin} has changed since it was copied into {from}, and only that copy has \
+                 {lost}; write the command that you want into both"
+            )));
+        }
+        self.notes.push(format!(
+            "From its next start, {} runs the newer command in {origin}, and no longer: {kept}",
+            self.unit
+        ));
+        Ok(None)
+    }
+
+    /// Writes the drop-ins.
+    pub(super) fn apply(&self, work: &mut Work<'_>) -> Result<(), Failure> {
+        if self.unit.is_empty() {
+            return Ok(());
+        }
+        let machine = work.machine;
+        let mut kept = machine.read(&self.path(KEPT_DROP_IN))?.unwrap_or_default();
+        let mut lines = String::new();
+        for (at, Setting { section, key, value, .. }) in self.kept.iter().enumerate() {
+            let before = at.checked_sub(1).and_then(|at| self.kept.get(at));
+            if before.is_none_or(|it| it.section != *section) {
+                lines += &format!("[{section}]\n");
+            }
+            lines += &format!("{key}={value}\n");
+        }
+        if !kept.contains(&lines) {
+            kept += if kept.is_empty() || kept.ends_with('\n') { "" } else { "\n" };
+            work.put(&self.path(KEPT_DROP_IN), Some(&(kept + &lines)))?;
+        }
+        let mut sockets = self.sockets.clone();
+        let mut text = self.text.clone();
+        let mut running = Vec::new();
+        if let Some(text) = &mut text {
+            // A socket unit keeps a stopped member's port open, so no stop could be signed, and every probe
+            // would start it again.
+            let triggers =
+                machine.systemctl(&["show", "--value", "--property", "TriggeredBy", &self.unit])?;
+            for socket in triggers.split_whitespace().filter(|it| it.ends_with(".socket")) {
+                let is_enabled = machine
+                    .systemctl(&["is-enabled", socket])
+                    .is_ok_and(|it| it.starts_with("enabled"));
+                if is_enabled && !sockets.iter().any(|it| it == socket) {
+                    sockets.push(socket.to_owned());
+                }
+                running
+                    .extend((is_enabled || machine.is_active(socket)).then(|| socket.to_owned()));
+            }
+            text.extend(sockets.iter().map(|socket| format!("{DISABLED}{socket}\n")));
+        } else {
+            for socket in &sockets {
+                if work.change("enable", socket) {
+                    machine.systemctl(&["enable", "--quiet", socket])?;
+                }
+            }
+        }
+        if work.put(&self.path(GATE_DROP_IN), text.as_deref())? {
+            work.outcome.notes.extend_from_slice(&self.notes);
+        }
+        for socket in running {
+            work.note(format!("{socket} would start the member at each probe, so the member must open its own port."));
+            if work.change("disable", &socket) {
+                machine.systemctl(&["disable", "--quiet", &socket])?;
+                // A member that requires its socket would otherwise stop with it.
+                machine.systemctl(&["stop", "--job-mode=ignore-dependencies", &socket])?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a gate in the drop-in would apply, reach its agent, and run the unit's `line`.
+fn check(
+    machine: &Machine,
+    member: &Member,
+    unit: &UnitFiles,
+    line: &StartLine,
+    is_new: bool,
+) -> Result<(), Failure> {
+    let origin = &line.setting.file;
+    let name = origin.file_name().unwrap_or_default().to_string_lossy();
+    if name.ends_with(".conf") && *name > *GATE_DROP_IN {
+        let origin = origin.display();
+        return Err(refused(&format!(
+            "ExecStart= in {origin} would override the gate; rename that file to 50-{name}"
+        )));
+    }
+    unit.check_reaches(&member.user).map_err(|why| refused(&why))?;
+    if member.system.contains_key("command") {
+        return Ok(());
+    }
+    unit.own_start().map_err(|why| refused(&why))?;
+    if is_new {
+        systems::check_start(machine, unit, line).map_err(|why| refused(&why))?;
+    }
+    let account = machine.is_live().then(|| machine::account(&member.user)).flatten();
+    let Some(user) = account.filter(|it| it.uid != 0) else { return Ok(()) };
+    let is_closed = |path: &&std::path::Path| {
+        path.metadata().is_ok_and(|it| {
+            let shift = if it.uid() == user.uid {
+                6
+            } else if it.gid() == user.gid {
+                3
+            } else {
+                0
+            };
+            (it.mode() >> shift) & 0o4 == 0
+        })
+    };
+    let closed = unit.files.iter().flat_map(|file| file.ancestors().take(2)).find(is_closed);
+    closed.map_or(Ok(()), |path| {
+        Err(refused(&format!(
+            "the gate reads the unit as {}, who cannot read {path}; run `chmod o+rX {path}`, as \
+             `systemctl show` tells every user its settings anyway",
+            user.name,
+            path = path.display()
+        )))
+    })
+}
+
+/// Checks the programs that the drop-in and the rule rely on.
+fn check_programs(machine: &Machine, member: &Member) -> Result<(), Failure> {
+    if !machine::output(PROGRAM, &["gate", "--help"]).is_ok_and(|help| help.contains("--unit")) {
+        return Err(refused(&format!("{PROGRAM} is missing or older; install this release there")));
+    }
+    if member.user != "root" && machine.systemctl(&["cat", "polkit.service"]).is_err() {
+        return Err(refused(
+            "the agent needs polkit to stop and start its member; install the package polkitd",
+        ));
+    }
+    Ok(())
+}

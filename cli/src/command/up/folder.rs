@@ -1,0 +1,63 @@
+//! `quorate up FOLDER`: installs one daemon's folder as a service of this host.
+
+use std::path::Path;
+
+use quorate_ops::install::{self, Change, Machine, Role, Run};
+use serde::Serialize;
+
+use crate::env::Env;
+use crate::exit::CommandResult;
+use crate::output::{Paper, Tone, View};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct FolderView {
+    changed: bool,
+    dry_run: bool,
+    changes: Vec<String>,
+    warnings: Vec<String>,
+    next_steps: Vec<String>,
+}
+
+impl View for FolderView {
+    fn draw(&self, paper: &mut Paper) {
+        self.changes.iter().for_each(|change| paper.line(change));
+        self.warnings.iter().for_each(|warning| paper.toned(Tone::Warn, warning));
+        match (self.changed, self.dry_run) {
+            (false, _) => paper.toned(Tone::Good, "✔ installed; nothing has changed"),
+            (true, false) => paper.toned(Tone::Good, "✔ installed"),
+            (true, true) => paper.line("This was a dry run, so nothing has changed."),
+        }
+        paper.steps("Next", &self.next_steps);
+    }
+}
+
+pub(super) fn run(
+    role: Role,
+    folder: &Path,
+    dry_run: bool,
+    no_start: bool,
+    env: &Env,
+) -> CommandResult {
+    let (machine, unit) = (Machine::from_env(), format!("quorate-{role}"));
+    let run = if dry_run { Run::Dry } else { Run::Real };
+    let mut outcome = install::install(&machine, role, folder, run)?;
+    let was_active = machine.is_active(&unit);
+    if outcome.restart && was_active {
+        outcome.changes.push(Change { verb: "restart", what: format!("{unit}.service") });
+        if !dry_run {
+            machine.restart(role)?;
+        }
+    }
+    if !no_start {
+        outcome.changes.extend(machine.start(role, run)?);
+    }
+    let start = (no_start && !was_active).then(|| format!("systemctl enable --now {unit}"));
+    env.succeed(&FolderView {
+        changed: !outcome.changes.is_empty(),
+        dry_run,
+        changes: outcome.changes.iter().map(ToString::to_string).collect(),
+        warnings: outcome.notes,
+        next_steps: Vec::from_iter(start),
+    })
+}

@@ -1,0 +1,237 @@
+//! Finds a change of the member's unit that its gate or its agent cannot follow.
+//!
+//! The gate reads the unit's command at each start, so most changes just apply. The others must show before
+//! the next start, and name their cure. Only an installed agent looks, because only it knows where the
+//! unit's files are.
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::reading::health::Trouble;
+use quorate_attest::watch::HostMode;
+use quorate_member::host::clock::Clock;
+use quorate_member::host::disk_identity::entries;
+use quorate_member::host::launch::{Launch, LaunchError, script_words};
+use quorate_member::probe::Presence;
+use quorate_member::service::Manager;
+use quorate_member::service::readiness::PROBE;
+use quorate_member::systemd_unit::MemberUnit;
+use quorate_member::unit_file::{
+    AGENT_UNIT, GATE_DROP_IN, KEPT_DROP_IN, StartLine, UnitFiles, own_command, root_of,
+};
+use quorate_platform::blocking;
+use quorate_systems as systems;
+use quorate_systems::directory::check_data_directory;
+use quorate_systems::system_file::FileStart;
+
+use crate::config::Config;
+use crate::gate::{Gate, Refusal, check_not_alone, join_only};
+use crate::state::arming;
+
+/// The member starts without its gate.
+pub const NO_GATE: &str = "no-gate";
+/// The unit has a command that no start runs.
+pub const HIDDEN_COMMAND: &str = "hidden-command";
+/// The gate would refuse the unit's present settings.
+pub const START_REFUSED: &str = "start-refused";
+/// The member no longer listens where its agent looks.
+pub const OTHER_PORT: &str = "other-port";
+/// The causes that lie in a host's set-up.
+pub const CAUSES: [&str; 4] = [NO_GATE, HIDDEN_COMMAND, START_REFUSED, OTHER_PORT];
+
+const UP: &str = "run `sudo quorate up /etc/quorate/agent` on its host";
+
+/// Returns the member's unit and the root directory of its files, if its agent is installed.
+pub(super) fn installed_unit(config: &Config) -> Option<(MemberUnit, PathBuf)> {
+    let Manager::Unit(unit) = config.remains().manager? else { return None };
+    Some((unit, root_of(&config.file)?))
+}
+
+/// Returns the first such change. `works` is the member's state, if the caller knows it.
+pub(super) async fn find(config: &Config, works: Option<bool>) -> Option<Trouble> {
+    let (unit, root) = installed_unit(config)?;
+    let command = Box::pin(unit.command()).await.ok();
+    let launch = command.as_ref().map(|it| it.behind_gate().unwrap_or_else(|| it.clone()));
+    if let Some(launch) = launch.as_ref().filter(|_| works != Some(true))
+        && let Some(trouble) = Box::pin(other_port(config, launch)).await
+    {
+        return Some(trouble);
+    }
+    if arming::read(&config.file) != HostMode::Armed {
+        return None;
+    }
+    let (own, name) = (config.clone(), unit.name.clone());
+    if let Some(trouble) = blocking::run(move || in_files(&own, &root, &name)).await.ok()? {
+        return Some(trouble);
+    }
+    let (command, launch) = (command?, launch?);
+    if let Some(used) = Box::pin(other_directory(config, &launch)).await {
+        let detail =
+            format!("its unit keeps the data in {}, which its gate does not guard", used.display());
+        let cure = format!("once the data is there, {UP}; or put the former directory back");
+        return Trouble::new(START_REFUSED, detail, cure);
+    }
+    if command.behind_gate().is_none() {
+        let is_gated = unit.has_gate_condition().await != Ok(false);
+        let detail = format!("systemd has loaded an ExecStart= of {} without the gate", unit.name);
+        return Trouble::new(NO_GATE, detail, "run `sudo systemctl daemon-reload` on its host")
+            .filter(|_| !is_gated && needs_gate(config));
+    }
+    let config = config.clone();
+    let judged = blocking::run(move || {
+        let alone = check_not_alone(&config, &launch, &command.alone_arguments());
+        alone.map_err(|setting| format!("{setting} would start it alone"))?;
+        // A member that does not work may have lost its log, which other causes explain.
+        if works == Some(true)
+            && launch.program().is_some()
+            && let Err(Refusal::WouldBootstrap { .. }) = join_only(&config, launch)
+        {
+            return Err("they name a directory without its log".to_owned());
+        }
+        Ok::<(), String>(())
+    });
+    let detail =
+        format!("its gate would refuse its unit's settings: {}", judged.await.ok()?.err()?);
+    Trouble::new(START_REFUSED, detail, "correct them before its next start")
+}
+
+/// A member without guarded data, such as a relay, may do without a gate.
+fn needs_gate(config: &Config) -> bool {
+    config.gate.directory.is_some()
+}
+
+/// Checks the unit's files, which systemd may not have loaded yet. This call blocks.
+fn in_files(config: &Config, root: &Path, name: &str) -> Option<Trouble> {
+    let refused = |why: String| {
+        let (detail, cure) = why.split_once("; ").unwrap_or((&why, "correct the unit"));
+        Trouble::new(START_REFUSED, detail, cure)
+    };
+    let unit = match UnitFiles::read(root, name) {
+        Ok(unit) => unit?,
+        Err(why) => return refused(why),
+    };
+    let line = match unit.start() {
+        Ok(line) => line,
+        Err(why) => return refused(why),
+    };
+    if !line.has_gate() {
+        let has_drop_in = unit.files.iter().any(|file| file.ends_with(GATE_DROP_IN));
+        let file = line.setting.file.display();
+        let cure = if line.setting.file.extension().is_some_and(|it| it == "conf") {
+            format!("give that file a name that sorts before {GATE_DROP_IN}, and {UP}")
+        } else {
+            UP.to_owned()
+        };
+        return Trouble::new(NO_GATE, format!("ExecStart= in {file} bypasses its gate"), cure)
+            .filter(|_| (has_drop_in || needs_gate(config)) && !unit.has_gate_condition());
+    }
+    if line.setting.is_in(GATE_DROP_IN)
+        && let Ok(Some(agent)) = UnitFiles::read(root, AGENT_UNIT)
+        && let Err(why) = unit.check_reaches(&agent.user())
+    {
+        let mut trouble = refused(why)?;
+        trouble.cure = format!("{UP}; or {}", trouble.cure);
+        return Some(trouble);
+    }
+    if line.words.iter().any(|word| word == "--system-command") {
+        return hidden_by_file(config, &unit.own_start().ok()?);
+    }
+    if line.member_words().is_empty() {
+        let own = match own_command(&config.file, name, []) {
+            Ok(own) => own,
+            Err(why) => return refused(why),
+        };
+        if let Some(program) = own.program().filter(|it| it.try_exists().is_ok_and(|is| !is)) {
+            return refused(format!("{} of its ExecStart= is missing", program.display()));
+        }
+    }
+    let runs = if line.member_words().is_empty() { unit.own_start().ok()? } else { line };
+    hidden_by_copy(&unit, &runs)
+}
+
+/// Finds a change of the unit that is newer than a command which Quorate has once written.
+fn hidden_by_copy(unit: &UnitFiles, runs: &StartLine) -> Option<Trouble> {
+    let own = unit.without(KEPT_DROP_IN).own_start().ok()?;
+    let (copy, file) = (runs.setting.file.display(), own.setting.file.display());
+    let cure = if runs.setting.is_in(KEPT_DROP_IN) {
+        format!(
+            "move the flags that it needs from {copy} into the unit, delete that file, and reload"
+        )
+    } else {
+        runs.setting.is_in(GATE_DROP_IN).then(|| UP.to_owned())?
+    };
+    let detail = format!("ExecStart= in {file} has changed, but {copy} overrides it");
+    Trouble::new(HIDDEN_COMMAND, detail, cure)
+        .filter(|_| own.member_words() != runs.member_words() && own.is_newer_than(runs))
+}
+
+/// Finds a program or flag of the unit that the system file's `command` lacks.
+fn hidden_by_file(config: &Config, own: &StartLine) -> Option<Trouble> {
+    let runs = file_start(config)?.command()?.1.words();
+    let own_words = Launch::new(&own.words, [], None);
+    let words = match own_words.script_at().and_then(|at| own.words.get(at)) {
+        None => own.words.clone(),
+        Some(script) => match script.rsplit_once("exec ") {
+            Some((_, last)) => script_words(last),
+            None => script_words(script).into_iter().filter(|it| it.starts_with("--")).collect(),
+        },
+    };
+    let is_run = |word: &String| {
+        runs.iter()
+            .any(|it| it == word || word.starts_with('/') && word.ends_with(&format!("/{it}")))
+    };
+    let lacked = words.iter().find(|word| !word.contains('$') && !is_run(word))?;
+    // A flag's value may be a secret.
+    let lacked = lacked.split('=').next()?;
+    let file = own.setting.file.display();
+    let detail =
+        format!("ExecStart= in {file} has {lacked}, but the system file's `command` runs instead");
+    let cure = "put it into `command` in the system file, or take it out of the unit";
+    Trouble::new(HIDDEN_COMMAND, detail, cure)
+}
+
+fn file_start(config: &Config) -> Option<FileStart> {
+    config.adapter.get(systems::system_file::NAME)?;
+    Gate::of(config, Clock::system()).ok()?.file_start(config).ok()?
+}
+
+async fn other_port(config: &Config, launch: &Launch) -> Option<Trouble> {
+    let mut checks = systems::profiles().filter_map(|profile| profile.start);
+    let ports = (checks.find(|check| (check.is_started_by)(launch))?.client_ports)(launch);
+    let probe = config.probe.own.as_ref()?;
+    let (_, probed) = probe.authorities().next()?.rsplit_once(':')?;
+    // A proxy may stand between the agent and its member.
+    if ports.iter().any(|port| port == probed) || probe.presence(PROBE).await == Presence::Somebody
+    {
+        return None;
+    }
+    let detail =
+        format!("its unit gives it the port {}, but the agents ask at {probed}", ports.first()?);
+    let cure = "put the port back; or change its address under `members` in quorate.toml, run \
+                `quorate apply`, and then `sudo quorate up` on each host";
+    Trouble::new(OTHER_PORT, detail, cure)
+}
+
+/// Returns the data directory that `launch` or the system's own settings name, if the gate guards another.
+pub async fn other_directory(config: &Config, launch: &Launch) -> Option<PathBuf> {
+    let guarded = config.gate.directory.as_ref()?;
+    if let Err(LaunchError::OtherDirectory { used, .. }) = check_data_directory(launch, guarded) {
+        return Some(used);
+    }
+    installed_unit(config)?;
+    Box::pin(file_start(config)?.other_directory()).await
+}
+
+/// Returns the directory to which the agent should follow its member: one that the member would use, and that
+/// has data. A system file's unused default also gives way to an empty one.
+pub async fn moved_data(config: &Config) -> Option<PathBuf> {
+    let command = match config.remains().manager {
+        Some(Manager::Unit(unit)) => Box::pin(unit.command()).await.unwrap_or_default(),
+        _ => Launch::default(),
+    };
+    let used = Box::pin(other_directory(config, &command.behind_gate().unwrap_or(command))).await;
+    if let Some(used) = used.filter(|used| entries(used).is_ok_and(|all| !all.is_empty())) {
+        return Some(used);
+    }
+    let file = file_start(config).filter(FileStart::guards_unused_default)?;
+    Box::pin(file.other_directory()).await
+}
