@@ -114,7 +114,7 @@ pub(crate) struct Connection {
 /// Options of commands that change state.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Mutation {
-    /// Have the server validate the request and show the result, without changing anything
+    /// Show what would happen, without changing anything
     #[arg(long)]
     pub dry_run: bool,
     /// Idempotency key, for safely retrying a request whose outcome is unknown
@@ -193,7 +193,7 @@ pub(crate) struct Proposing {
     /// The reason, in any language, up to 1,000 characters [default: first start, or cold start]
     #[arg(long, value_name = "SENTENCE")]
     pub reason: Option<String>,
-    /// The key to approve with [default: key.pem of the identity]
+    /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
 }

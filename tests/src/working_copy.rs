@@ -31,7 +31,7 @@ pub fn released_hash() -> String {
     ledger_hash(&fixture("replay.json"))
 }
 
-/// Returns the ledger hash in the output of `log replay`.
+/// Returns the ledger hash in the output of `log verify --replay`.
 pub fn ledger_hash(report: &Path) -> String {
     let report: serde_json::Value =
         serde_json::from_slice(&fs::read(report).expect("the report")).expect("JSON");

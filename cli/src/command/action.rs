@@ -1,4 +1,4 @@
-//! `quorate action`: shows the running remediation, and re-issues or abandons a stuck one.
+//! `quorate action`: re-issues or abandons a stuck remediation.
 
 use std::time::Duration;
 
@@ -12,9 +12,7 @@ use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::guide::propose::proposer;
 use quorate_ops::proposal::{Draft, open_draft};
 use quorate_ops::signing::sentence;
-use quorate_proto::pb::v1::{
-    DecisionRef, ListActionsRequest, OpenProposalRequest, ReissueActionRequest,
-};
+use quorate_proto::pb::v1::{DecisionRef, OpenProposalRequest, ReissueActionRequest};
 
 use super::{decision, proposal};
 use crate::args::Submission;
@@ -25,12 +23,6 @@ use crate::view::next_votes;
 /// Subcommands of `action`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the running remediation of each cluster
-    #[command(after_help = "\
-Examples:
-  quorate action current
-  quorate action current --cluster shop -o json")]
-    Current(CurrentArgs),
     /// Re-issue a stuck decision to the same executors, under the next fencing token
     #[command(after_help = "\
 Examples:
@@ -50,20 +42,12 @@ By approving, the operators attest that the executor has stopped. `--stopped` re
     Abandon(AbandonArgs),
 }
 
-/// Arguments of `action current`.
-#[derive(Debug, Args)]
-pub(crate) struct CurrentArgs {
-    /// Only this cluster
-    #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterId>,
-}
-
 /// Arguments of `action reissue`.
 #[derive(Debug, Args)]
 pub(crate) struct ReissueArgs {
     /// NUMBER, CLUSTER/NUMBER, or the fencing token INCARNATION.NUMBER
     decision: String,
-    /// The cluster; optional if there is only one
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     #[command(flatten)]
@@ -75,7 +59,7 @@ pub(crate) struct ReissueArgs {
 pub(crate) struct AbandonArgs {
     /// NUMBER, CLUSTER/NUMBER, or the fencing token INCARNATION.NUMBER
     decision: String,
-    /// The cluster; optional if there is only one
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// How the executor was stopped, in one word
@@ -90,17 +74,6 @@ pub(crate) struct AbandonArgs {
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
-        Verb::Current(args) => {
-            let session = env.session()?;
-            let response = session
-                .client
-                .list_actions(ListActionsRequest {
-                    cluster: args.cluster.map(|name| name.to_string()).unwrap_or_default(),
-                    consistency: session.consistency,
-                })
-                .await?;
-            env.succeed(&response)
-        }
         Verb::Reissue(args) => reissue(args, env).await,
         Verb::Abandon(args) => abandon(args, env).await,
     }

@@ -1,4 +1,4 @@
-//! `quorate backup`: writes and verifies backups of Quorate's own state.
+//! `quorate backup`: writes verified backups of Quorate's own state.
 
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use quorate_ops::failure::Failure;
 use quorate_ops::files::read_charter;
 use serde::Serialize;
 
-use crate::env::{Env, block_on};
+use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, Printer, Tone, View};
 
@@ -26,15 +26,10 @@ pub(crate) enum Verb {
 Examples:
   quorate backup create monday.backup
   quorate backup create monday.backup --config /etc/quorate/coordinator/coordinator.toml
-  quorate backup create - | gzip > monday.backup.gz")]
+  quorate backup create - | gzip > monday.backup.gz
+
+`quorate log verify FILE` verifies a backup again, and shows its content.")]
     Create(CreateArgs),
-    /// Verify a backup offline, and show its content
-    #[command(after_help = "\
-Examples:
-  quorate backup verify monday.backup
-  quorate backup verify monday.backup --charter charter.leaf
-  gunzip < monday.backup.gz | quorate backup verify -")]
-    Verify(VerifyArgs),
 }
 
 /// Arguments of `backup create`.
@@ -48,16 +43,6 @@ pub(crate) struct CreateArgs {
     /// Add its private TLS key too, unencrypted; a signing key is never added
     #[arg(long, requires = "config")]
     with_keys: bool,
-    /// The charter you trust [default: the context's]
-    #[arg(long, value_name = "FILE")]
-    charter: Option<PathBuf>,
-}
-
-/// Arguments of `backup verify`.
-#[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
-    /// The backup; - is standard input
-    file: PathBuf,
     /// The charter you trust [default: the context's]
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
@@ -165,18 +150,7 @@ pub(super) fn pinned(named: Option<PathBuf>, env: &Env) -> Result<Option<Charter
     path.as_deref().map(read_charter).transpose()
 }
 
-pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
-    match verb {
-        Verb::Create(args) => block_on(create(args, env)),
-        Verb::Verify(args) => {
-            let pinned = pinned(args.charter, env)?;
-            let summary = backup::verify(&args.file, pinned.as_ref(), &mut progress(env.printer))?;
-            env.succeed(&BackupView::of(&args.file, summary))
-        }
-    }
-}
-
-async fn create(args: CreateArgs, env: &Env) -> CommandResult {
+pub(crate) async fn run(Verb::Create(args): Verb, env: &Env) -> CommandResult {
     let is_piped = args.file.as_os_str() == "-";
     if is_piped && std::io::stdout().is_terminal() {
         return Err(Failure::usage("a backup is not written to a terminal; name a file or a pipe"));

@@ -1,5 +1,7 @@
 //! `quorate ban`: leads through the ban of a peer, with or without evidence.
 
+mod evidence;
+
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -22,9 +24,7 @@ use quorate_proto::pb::v1::{
 };
 use serde::Serialize;
 
-use super::evidence;
 use super::proposal::guide::{self, Guiding};
-use crate::args::Wait;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::{ms_of, parse_span};
@@ -48,9 +48,12 @@ pub(crate) struct BanArgs {
     /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Evidence for the observers, as for `evidence submit`; - is standard input
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["dry_run", "key"])]
+    /// Evidence in the format of the agents' `[evidence]` table, up to 64 KiB, or a whole block that holds it; - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["dry_run", "key", "expect_answering"])]
     evidence: Option<PathBuf>,
+    /// Submit the evidence although a ban of this target is running or in force
+    #[arg(long, requires = "evidence")]
+    again: bool,
     /// The duration of the ban [default: 24h]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     ttl: Option<Duration>,
@@ -82,6 +85,7 @@ pub(crate) async fn run(args: BanArgs, env: &Env) -> CommandResult {
 }
 
 async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
+    let evidence = args.evidence.as_deref().map(evidence::read).transpose()?;
     let session = env.session()?;
     let charter = session.charter().await?;
     let cluster = guide::cluster(&session, args.cluster.as_ref(), &charter)?;
@@ -100,26 +104,20 @@ async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
         submit.limits.ttl = args.ttl;
         Box::pin(late_vote::approve(&session, &charter, (of, &target), &submit, env)).await
     };
-    if let Some(ban) = in_force(&reading, &target).filter(|_| !is_running) {
+    if let Some(ban) = in_force(&reading, &target).filter(|_| !is_running && !args.again) {
         vote_late(&ban).await?;
         env.printer.print(&ban)?;
         return Ok(if ban.0.verified { Exit::Ok } else { Exit::Negative });
     }
     // New evidence may convince observers that abstain. The same evidence gets the same proposal.
-    let exit = if let Some(found) = found.filter(|_| is_running || args.evidence.is_none()) {
+    let resumes = evidence.is_none() || is_running && !args.again;
+    let exit = if let Some(found) = found.filter(|_| resumes) {
         let mut submit = args.guiding.submission();
         submit.limits.ttl = args.ttl;
         Box::pin(resume(&session, &found, &submit, env)).await?
-    } else if let Some(file) = &args.evidence {
-        let submission = evidence::SubmitArgs {
-            target: target.clone(),
-            file: file.clone(),
-            ttl: args.ttl,
-            cluster: Some(cluster.clone()),
-            reason: args.reason.clone(),
-            wait: Wait { wait: args.guiding.limit().map(Some) },
-        };
-        Box::pin(evidence::submit(&submission, env)).await?
+    } else if let Some(bytes) = evidence {
+        Box::pin(evidence::submit(args, bytes, &session, (&charter, &cluster, &target), env))
+            .await?
     } else {
         let ttl = args.ttl.map_or(DEFAULT_BAN_TTL.get(), ms_of);
         let reason = reason(args, &reading, &target)?;

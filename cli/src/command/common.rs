@@ -14,7 +14,7 @@ const COMMON: &str = "Common options";
 const SCRIPTS: &str = "For scripts";
 
 /// Returns the common options under their headings.
-fn options() -> Command {
+pub(super) fn options() -> Command {
     let valued = |name: &'static str, value: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name(value).help(help)
     };
@@ -108,4 +108,63 @@ fn named<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
         option.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long))
             || option.get_short().is_some_and(|short| name == format!("-{short}"))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+    use clap::error::ErrorKind;
+
+    use super::*;
+    use crate::command::Cli;
+
+    fn parse(line: &str) -> Result<clap::ArgMatches, ErrorKind> {
+        let root = fold(Cli::command());
+        let words = move_behind_command(&root, line.split(' ').map(OsString::from).collect());
+        root.try_get_matches_from(words).map_err(|error| error.kind())
+    }
+
+    #[test]
+    fn a_common_option_may_stand_anywhere() {
+        let last = parse("quorate vote approve 9f3c41 --expect-epoch 7 --confirm -o json");
+        let cast = |matches: clap::ArgMatches| {
+            let cast = matches.subcommand_matches("vote")?.subcommand_matches("approve")?;
+            let id = cast.get_one::<String>("id")?.clone();
+            Some((id, *cast.get_one::<u64>("expect_epoch")?, cast.contains_id("confirm")))
+        };
+        assert_eq!(last.map(cast), Ok(Some(("9f3c41".to_owned(), 7, true))));
+        for line in [
+            "quorate --expect-epoch 7 --confirm vote approve 9f3c41",
+            "quorate -o json --confirm vote --expect-epoch=7 approve 9f3c41",
+            "quorate --context vote --expect-epoch 7 vote --confirm=shop approve 9f3c41",
+        ] {
+            assert_eq!(parse(line).map(cast), Ok(Some(("9f3c41".to_owned(), 7, true))), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_command_refuses_a_common_option_that_it_would_ignore() {
+        for line in [
+            "quorate status --expect-epoch 7",
+            "quorate --expect-epoch 7 status",
+            "quorate --dry-run draft dismiss 5c1e07",
+            "quorate draft --dry-run dismiss 5c1e07",
+            "quorate --expect-leader 1 ban n4",
+        ] {
+            assert_eq!(parse(line).err(), Some(ErrorKind::UnknownArgument), "{line}");
+        }
+        let unchecked = parse("quorate --expect-answering 3 ban n4 --evidence commits.txt");
+        assert_eq!(unchecked.err(), Some(ErrorKind::ArgumentConflict));
+    }
+
+    #[test]
+    fn a_page_names_its_common_options_and_explains_its_own() {
+        let mut root = fold(Cli::command());
+        let mut page =
+            |name: &str| root.find_subcommand_mut(name).unwrap().render_help().to_string();
+        let (ban, status) = (page("ban"), page("status"));
+        assert!(ban.contains("Common options: --cluster, --key, --confirm, --dry-run\n"), "{ban}");
+        assert!(ban.contains("For scripts: --expect-answering\n"), "{ban}");
+        assert!(status.contains("Only this cluster") && !status.contains("Common options"));
+    }
 }

@@ -226,7 +226,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                 () = slot_taken(&gate) => {
                     let message = "a decision is being executed, and a backup yields to it";
                     return Err(Failure::known(ErrorCode::SlotBusy, message)
-                        .help("repeat this when `quorate action current` shows none"));
+                        .help("repeat this when `quorate status` shows none"));
                 }
                 taken = showing(&progress, env, Box::pin(backups.take(&progress))) => taken?,
             };

@@ -1,5 +1,6 @@
 //! `quorate decision`: lists, shows, proves and acknowledges decisions.
 
+mod evidence;
 mod measurements;
 
 use clap::{Args, Subcommand};
@@ -37,12 +38,12 @@ Examples:
   quorate decision list --kind ban-peer --target member:n4 --since 7d
   quorate decision list --unacknowledged -o json")]
     List(ListArgs),
-    /// Show a decision's fencing token, votes, executors and outcome
+    /// Show a decision's fencing token, votes, executors and outcome, or print its evidence
     #[command(after_help = "\
 Examples:
   quorate decision show 1
   quorate decision show 1 --wait
-  quorate decision show shop/1 -o yaml")]
+  quorate decision show chain/7 --evidence > commits.txt")]
     Show(ShowArgs),
     /// Stream new and changed decisions, and measurements while one runs, until Ctrl-C
     #[command(after_help = "\
@@ -94,6 +95,9 @@ pub(crate) struct ListArgs {
 pub(crate) struct ShowArgs {
     /// NUMBER, CLUSTER/NUMBER, or the fencing token INCARNATION.NUMBER
     decision: String,
+    /// Print the exact evidence of a ban; its digest (sha256:…) may stand for the decision
+    #[arg(long, conflicts_with = "wait")]
+    evidence: bool,
     #[command(flatten)]
     wait: Wait,
 }
@@ -219,6 +223,9 @@ pub(super) async fn one(
 
 async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
+    if args.evidence {
+        return evidence::print(&session, &args.decision, env).await;
+    }
     let of = named(&session, &args.decision, None).await?;
     if let Some(limit) = args.wait.span() {
         return super::proposal::wait_for_outcome(&session, of, limit, env).await;

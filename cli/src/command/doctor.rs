@@ -39,7 +39,7 @@ pub(crate) struct DoctorArgs {
     /// Exit with 3 on a warning too
     #[arg(long)]
     strict: bool,
-    /// Also list the checks that passed; JSON always has them
+    /// Also list the checks that passed, and each coordinator's sinks; JSON always has them
     #[arg(long)]
     all: bool,
 }

@@ -28,18 +28,15 @@ use crate::view::short;
 /// Subcommands of `draft`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the open drafts
+    /// List the open drafts, or show one with its alert
     #[command(after_help = "\
 Examples:
   quorate draft list
-  quorate draft list -o json")]
-    List,
-    /// Show a draft and its alert
-    #[command(after_help = "\
-Examples:
-  quorate draft show 5c1e07
-  quorate draft show 5c1e07 -o json")]
-    Show(IdArgs),
+  quorate draft list 5c1e07 -o json")]
+    List {
+        /// A draft's id, or a prefix of it
+        id: Option<String>,
+    },
     /// Propose the step of a draft's playbook that is due, and vote for it
     #[command(after_help = "\
 Examples:
@@ -58,7 +55,7 @@ Examples:
     Dismiss(IdArgs),
 }
 
-/// Arguments of `draft show` and `draft dismiss`.
+/// Arguments of `draft dismiss`.
 #[derive(Debug, Args)]
 pub(crate) struct IdArgs {
     /// The draft's id, or a prefix of it
@@ -71,8 +68,7 @@ pub(crate) struct IdArgs {
     mut_arg("params", |it| it.help("A parameter that the step needs: KEY=VALUE")),
     mut_arg("reason", |it| it.help(
         "The reason, in any language, up to 1,000 characters [default: the alert's summary]"
-    )),
-    mut_arg("key", |it| it.help("The key to sign with [default: key.pem of the identity]"))
+    ))
 )]
 pub(crate) struct ApproveArgs {
     /// The draft's id, or a prefix of it
@@ -93,11 +89,11 @@ pub(crate) struct ApproveArgs {
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     let session = env.session()?;
     match verb {
-        Verb::List => {
+        Verb::List { id: None } => {
             let request = ListDraftsRequest { consistency: session.consistency };
             env.printer.print(&session.client.list_drafts(request).await?)?;
         }
-        Verb::Show(args) => env.printer.print(&draft::find(&session, &args.id).await?)?,
+        Verb::List { id: Some(id) } => env.printer.print(&draft::find(&session, &id).await?)?,
         Verb::Dismiss(args) => {
             let id = draft::find(&session, &args.id).await?.id;
             let request = DismissDraftRequest { id, ..DismissDraftRequest::default() };

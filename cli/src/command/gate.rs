@@ -485,7 +485,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         }
         Refusal::Unclaimed { token, .. } => closed("unclaimed", &words)
             .with("token", token)
-            .help("keep its agent running and try again; `quorate action current` shows the wait"),
+            .help("keep its agent running and try again; `quorate status` shows the wait"),
         Refusal::WouldBootstrap { .. } => closed("bootstrap", &words).help(format!(
             "{}; or add the member by hand and start it with --initial-cluster-state=existing; \
              or, only to found a new cluster, start it once without the gate",
@@ -548,11 +548,11 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             closed("reserved", &words).with("token", token).help("quorate status")
         }
         Refusal::Reserved { token, .. } => {
-            closed("reserved", &words).with("token", token).help("quorate action current")
+            closed("reserved", &words).with("token", token).help("quorate status")
         }
         Refusal::Alone(alone) => Failure::known(ErrorCode::StartAloneRefused, words)
             .with("why", alone.why())
-            .help("quorate action current"),
+            .help("quorate status"),
         Refusal::Place { .. } => closed("directory", &words).help(
             "check [gate] directory in the configuration, and that its owner can read and \
                  write it",

@@ -12,9 +12,9 @@ const GROUPS: [(&str, &str); 4] = [
         "status declare-dead ban view-change run vote proposal draft restart rejoin action \
          override automation permit hosts",
     ),
-    ("Inspect", "doctor board decision incident evidence budget log playbook help"),
+    ("Inspect", "doctor board decision incident budget log playbook help"),
     ("Set up", "demo init up apply down system coordinator agent gate notify completions man"),
-    ("Maintain", "charter upgrade key tls quorum data drill backup restore recover"),
+    ("Maintain", "charter upgrade key tls quorum data drill backup recover"),
 ];
 /// The width of the column of names, and of a line.
 const NAMES: usize = 14;
@@ -46,7 +46,7 @@ pub(super) fn apply(root: Command) -> Command {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{Arg, CommandFactory};
 
     use super::*;
     use crate::command::Cli;
@@ -59,6 +59,24 @@ mod tests {
         commands.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, commands);
+    }
+
+    /// Counts the commands without subcommands, and the flags that all pages explain.
+    fn count(command: &Command) -> (usize, usize) {
+        let is_listed = |flag: &&Arg| flag.get_long().is_some() && !flag.is_hide_set();
+        let own = command.get_arguments().filter(is_listed).count();
+        let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set()).map(count);
+        verbs.fold((usize::from(!command.has_subcommands()), own), |(commands, flags), more| {
+            (commands + more.0, flags + more.1)
+        })
+    }
+
+    #[test]
+    fn the_help_stays_within_its_commands_and_flags() {
+        let (commands, flags) = count(&common::fold(Cli::command()));
+        // The top-level page also has `--help`, `--version` and the hidden `--off-until-armed`.
+        let flags = flags + common::options().get_arguments().count() + 3;
+        assert!(commands <= 97 && flags <= 450, "{commands} commands and {flags} flags");
     }
 
     #[test]

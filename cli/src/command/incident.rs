@@ -4,8 +4,8 @@ mod close;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::{Args, Subcommand};
-use quorate_attest::id::{ClusterId, IncidentId, MemberId};
+use clap::{ArgGroup, Args, Subcommand};
+use quorate_attest::id::{ClusterId, MemberId};
 use quorate_ops::checklist::{self, Checked, Of};
 use quorate_ops::failure::Failure;
 use quorate_ops::session::{Session, incidents};
@@ -25,21 +25,15 @@ Examples:
   quorate incident list
   quorate incident list --escalated -o json")]
     List(ListArgs),
-    /// Show one incident
+    /// Show one incident, or write its evidence file: decisions, certificates, measurements and outcomes
     #[command(after_help = "\
 Examples:
   quorate incident show s35-n4-7
-  quorate incident show s35-n4-7 -o json")]
-    Show(ShowArgs),
-    /// Write an incident's evidence file: decisions, certificates, measurements, outcomes and times
-    #[command(after_help = "\
-Examples:
-  quorate incident evidence s35-n4-7
-  quorate incident evidence s35-n4-7 --out s35-n4-7.json --record n4-record.json
+  quorate incident show s35-n4-7 --evidence
+  quorate incident show s35-n4-7 --out s35-n4-7.json --record n4-record.json
 
-The file is verified after it is written. Anyone can repeat that: quorate log verify FILE
---charter FILE")]
-    Evidence(close::FileArgs),
+The file is verified after it is written. Anyone can repeat that with `quorate log verify FILE`.")]
+    Show(ShowArgs),
     /// Close an incident and write its evidence file; its playbook can then start again
     #[command(after_help = "\
 Examples:
@@ -65,16 +59,31 @@ pub(crate) struct ListArgs {
 
 /// Arguments of `incident show`.
 #[derive(Debug, Args)]
+#[command(
+    group(ArgGroup::new("writes").args(["evidence", "out"]).multiple(true)),
+    mut_arg("records", |it| it.requires("writes")),
+    mut_arg("without", |it| it.requires("writes")),
+    mut_arg("key", |it| it.requires("without"))
+)]
 pub(crate) struct ShowArgs {
-    /// The incident
-    incident: IncidentId,
+    /// Write the evidence file instead; --out implies it
+    #[arg(long)]
+    evidence: bool,
+    #[command(flatten)]
+    file: close::FileArgs,
+}
+
+impl ShowArgs {
+    pub(super) const fn writes_evidence(&self) -> bool {
+        self.evidence || self.file.out.is_some()
+    }
 }
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::List(args) => list(&args, env).await,
-        Verb::Show(args) => show(&args, env).await,
-        Verb::Evidence(args) => close::evidence(&args, env).await,
+        Verb::Show(args) if args.writes_evidence() => close::evidence(&args.file, env).await,
+        Verb::Show(args) => show(&args.file, env).await,
         Verb::Close(args) => close::close(args, env).await,
     }
 }
@@ -97,10 +106,10 @@ async fn list(args: &ListArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
+async fn show(args: &close::FileArgs, env: &Env) -> CommandResult {
     let id = args.incident.as_str();
     let session = env.session()?;
-    let known = incidents(&session, None).await?;
+    let known = incidents(&session, args.cluster.as_ref()).await?;
     let older = horizon(&known).map(|horizon| format!("; {horizon}")).unwrap_or_default();
     let found = known.incidents.into_iter().find(|one| one.id == id).ok_or_else(|| {
         Failure::usage(format!("no incident {id} in the log{older}")).help("quorate incident list")

@@ -21,19 +21,15 @@ pub(crate) enum Verb {
     #[command(after_help = "\
 Examples:
   quorate key generate --name example.org/prod/operator/ana --out ana.pem
-  quorate key generate --name example.org/prod/coordinator/4 --purpose cosign --out cosign.pem")]
+  quorate key generate --name example.org/prod/coordinator/4 --purpose cosign --out cosign.pem
+  quorate key generate --name example.org/prod/operator/ben --ssh-key ben.pub --out ben/key.pem")]
     Generate(GenerateArgs),
-    /// Use an Ed25519 key in ssh-agent as an operator's key: FILE and FILE.vkey hold no secret
-    #[command(after_help = "\
-Examples:
-  quorate key import ben.pub --name example.org/prod/operator/ben --out ben/key.pem
-  quorate key import ~/.ssh/quorate.pub --name example.org/prod/operator/ana --out ana.pem")]
-    Import(ImportArgs),
     /// Show a public key
     #[command(after_help = "\
 Examples:
   quorate key show ana.pem
-  quorate key show ana.pem.vkey -o json")]
+  quorate key show ana.pem.vkey -o json
+  quorate key show --webhook")]
     Show(ShowArgs),
     /// Replace an operator's or agent's key: print a charter to sign, or with --key submit it
     #[command(after_help = "\
@@ -73,26 +69,20 @@ pub(crate) struct GenerateArgs {
     /// Type of signature
     #[arg(long, value_enum, default_value = "note", value_name = "PURPOSE")]
     purpose: Purpose,
-}
-
-/// Arguments of `key import`.
-#[derive(Debug, Args)]
-pub(crate) struct ImportArgs {
-    /// The OpenSSH public key; `-` is standard input
-    public_key: PathBuf,
-    /// The key's name: NETWORK/operator/ID
-    #[arg(long, value_name = "NAME")]
-    name: KeyName,
-    /// The file to create, which takes the place of a secret key; never overwritten
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
+    /// Use this OpenSSH Ed25519 public key, whose secret stays in ssh-agent, for an operator; - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "purpose")]
+    ssh_key: Option<PathBuf>,
 }
 
 /// Arguments of `key show`.
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
     /// A secret key with its .vkey beside it, or a .vkey file
-    file: PathBuf,
+    #[arg(required_unless_present = "webhook")]
+    file: Option<PathBuf>,
+    /// Print the keys that verify the coordinators' webhooks instead
+    #[arg(long, conflicts_with = "file")]
+    pub(super) webhook: bool,
 }
 
 /// Arguments of `key rotate`.
@@ -151,7 +141,6 @@ impl View for KeyView {
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Generate(args) => generate(&args, env),
-        Verb::Import(args) => import(args, env),
         Verb::Show(args) => show(&args, env),
         Verb::Rotate(args) => {
             let new = public_key(&args.new)?;
@@ -170,21 +159,23 @@ fn generate(args: &GenerateArgs, env: &Env) -> CommandResult {
     let name: KeyName = args.name.parse().map_err(|error| {
         Failure::usage(format!("--name {}: {error}", args.name)).with("field", "name")
     })?;
+    if let Some(public) = &args.ssh_key {
+        let key = files::ssh_key::import(public, name, &args.out)?;
+        env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
+        env.printer.explain("Put it into the charter with `quorate key rotate`.");
+        return Ok(Exit::Ok);
+    }
     let key = files::generate_key(&args.out, name, args.purpose.key_type())?;
     env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
     env.printer.say("The .vkey line is the public key; add it to the charter.");
     Ok(Exit::Ok)
 }
 
-fn import(args: ImportArgs, env: &Env) -> CommandResult {
-    let key = files::ssh_key::import(&args.public_key, args.name, &args.out)?;
-    env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
-    env.printer.explain("Put it into the charter with `quorate key rotate`.");
-    Ok(Exit::Ok)
-}
-
 fn show(args: &ShowArgs, env: &Env) -> CommandResult {
-    env.succeed(&KeyView::of(&public_key(&args.file)?, None))
+    match &args.file {
+        Some(file) => env.succeed(&KeyView::of(&public_key(file)?, None)),
+        None => block_on(super::notify::webhook_keys(env)),
+    }
 }
 
 /// Reads a `.vkey` file, or the one beside a key file.

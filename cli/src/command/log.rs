@@ -1,4 +1,4 @@
-//! `quorate log`: reads and verifies the decision log. `verify` and `replay` can work offline.
+//! `quorate log`: reads and verifies the decision log. `verify` can work offline.
 
 mod export;
 pub(super) mod filter;
@@ -24,11 +24,13 @@ use crate::view::Plain;
 /// Subcommands of `log`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the latest certified log head, or print it as a signed note
+    /// Show the latest certified log head, or prove that it includes an entry or an earlier head
     #[command(after_help = "\
 Examples:
   quorate log checkpoint
-  quorate log checkpoint --note > head.note")]
+  quorate log checkpoint --note > head.note
+  quorate log checkpoint --prove 7 > 7.tlog-proof
+  quorate log checkpoint --since 40 -o json")]
     Checkpoint(CheckpointArgs),
     /// List log entries (leaves) in order
     #[command(after_help = "\
@@ -40,26 +42,16 @@ Examples:
 Charters, overrides, pauses, acts and incarnations carry no time. A period includes such an entry
 unless the entries around it show that it lies outside.")]
     Entries(EntriesArgs),
-    /// Print an inclusion proof for an entry, or a consistency proof between two heads
-    #[command(after_help = "\
-Examples:
-  quorate log prove 7 > 7.tlog-proof
-  quorate log prove --since 40 -o json")]
-    Prove(ProveArgs),
-    /// Verify the log, or offline an export, a certificate or an evidence file; report the first fault
+    /// Verify the log, or offline an export, a backup, a certificate or an evidence file; report the first fault
     #[command(after_help = "\
 Examples:
   quorate log verify
   quorate log verify log.txt --charter charter.leaf
+  quorate log verify log.txt --replay
+  quorate log verify monday.backup
   quorate log verify 1.tlog-proof --charter charter.leaf -o json
   quorate log verify evidence/shop/s35-n4-7.json --charter charter.leaf --log log.txt")]
     Verify(verify::VerifyArgs),
-    /// Rebuild the state from an export and compare its hash with the coordinators'
-    #[command(after_help = "\
-Examples:
-  quorate log replay log.txt
-  quorate log replay log.txt --offline --evidence replay.json")]
-    Replay(replay::ReplayArgs),
     /// Export the whole log and its certified head as one verifiable file
     #[command(after_help = "\
 Examples:
@@ -77,6 +69,12 @@ pub(crate) struct CheckpointArgs {
     /// Print only the signed note
     #[arg(long)]
     note: bool,
+    /// Print the inclusion proof of this entry instead
+    #[arg(long, value_name = "INDEX", conflicts_with_all = ["size", "note", "since"])]
+    prove: Option<u64>,
+    /// Prove instead that the log of this size is a prefix of the latest one
+    #[arg(long, value_name = "SIZE", conflicts_with_all = ["size", "note"])]
+    since: Option<u64>,
 }
 
 /// Arguments of `log entries`.
@@ -96,17 +94,6 @@ pub(crate) struct EntriesArgs {
     kinds: Vec<Kind>,
     #[command(flatten)]
     period: filter::PeriodArgs,
-}
-
-/// Arguments of `log prove`.
-#[derive(Debug, Args)]
-pub(crate) struct ProveArgs {
-    /// Index of the entry
-    #[arg(required_unless_present = "since", conflicts_with = "since")]
-    index: Option<u64>,
-    /// Prove that the log of this size is a prefix of the latest one
-    #[arg(long, value_name = "SIZE")]
-    since: Option<u64>,
 }
 
 /// A kind of leaf to filter by.
@@ -147,11 +134,10 @@ fn pinned(
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
+        Verb::Checkpoint(args) if args.prove.or(args.since).is_some() => prove(&args, env).await,
         Verb::Checkpoint(args) => checkpoint(&args, env).await,
         Verb::Entries(args) => entries(&args, env).await,
-        Verb::Prove(args) => prove(&args, env).await,
         Verb::Verify(args) => verify::run(&args, env).await,
-        Verb::Replay(args) => replay::run(&args, env).await,
         Verb::Export(args) => export::run(&args, env).await,
     }
 }
@@ -190,7 +176,7 @@ async fn entries(args: &EntriesArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-async fn prove(args: &ProveArgs, env: &Env) -> CommandResult {
+async fn prove(args: &CheckpointArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     if let Some(from_size) = args.since {
         let request =
@@ -199,7 +185,7 @@ async fn prove(args: &ProveArgs, env: &Env) -> CommandResult {
         return env.succeed(&Plain(&response));
     }
     let request = GetCertificateRequest {
-        of: args.index.map(Of::LeafIndex),
+        of: args.prove.map(Of::LeafIndex),
         consistency: session.consistency,
     };
     let response = session.client.get_certificate(request).await?;

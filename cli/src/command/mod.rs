@@ -19,7 +19,6 @@ mod declare_dead;
 mod doctor;
 mod draft;
 mod drill;
-mod evidence;
 mod gate;
 mod groups;
 mod help;
@@ -40,7 +39,6 @@ mod recover;
 mod recover_declaration;
 mod recover_settlement;
 mod rejoin;
-mod restore;
 mod run;
 mod status;
 mod system;
@@ -109,27 +107,22 @@ pub(crate) enum Command {
     /// List the drafts that alerts have opened; approve or dismiss one
     #[command(subcommand)]
     Draft(draft::Verb),
-    /// Test the notification sinks, list deliveries, and print the webhook key
+    /// Test the notification sinks, and list deliveries
     #[command(subcommand)]
     Notify(notify::Verb),
-    /// Read the evidence of a ban, or submit evidence for the observers to verify
-    #[command(subcommand)]
-    Evidence(evidence::Verb),
-    /// Inspect and acknowledge decisions, and print their certificates
+    /// Inspect and acknowledge decisions, and print their certificates and evidence
     #[command(subcommand)]
     Decision(decision::Verb),
-    /// Read, prove, export, verify and replay the decision log
+    /// Read and export the decision log; verify it, a backup, a certificate or an evidence file
     #[command(subcommand)]
     Log(log::Verb),
-    /// Back up Quorate's own state, and verify a backup
+    /// Back up Quorate's own state
     #[command(subcommand)]
     Backup(backup::Verb),
-    /// Restore Quorate's own state from a backup, after every coordinator's store was lost
-    Restore(restore::RestoreArgs),
     /// Back up the guarded member on this host, or restore its cluster
     #[command(subcommand)]
     Data(data::Verb),
-    /// Show the running action; re-issue or abandon a stuck one
+    /// Re-issue or abandon a stuck action
     #[command(subcommand)]
     Action(action::Verb),
     /// Pause and resume new actions
@@ -149,7 +142,7 @@ pub(crate) enum Command {
     /// Request, issue, install and renew TLS certificates, and replace their authority
     #[command(subcommand)]
     Tls(tls::Verb),
-    /// Recover Quorate's own coordinators after a lost quorum; for a guarded cluster, see declare-dead
+    /// Recover Quorate's own coordinators after a lost quorum, or from a backup; for a guarded cluster, see declare-dead
     #[command(subcommand)]
     Recover(recover::Verb),
     /// Show rate limits and reset circuit breakers
@@ -158,10 +151,10 @@ pub(crate) enum Command {
     /// List, inspect and close incidents
     #[command(subcommand)]
     Incident(incident::Verb),
-    /// Validate, list and show playbooks offline
+    /// Validate and show playbooks offline
     #[command(subcommand)]
     Playbook(playbook::Verb),
-    /// Show the health of the coordinators and clusters, and the next recovery step
+    /// Show the health of the coordinators and clusters, the running actions and the next recovery step
     Status(status::StatusArgs),
     /// Serve the read-only web board on this host
     Board(board::BoardArgs),
@@ -183,12 +176,17 @@ pub(crate) enum Command {
 
 impl Command {
     /// Returns whether the command signs and changes nothing, so that it may give up on silent coordinators.
-    /// `backup create` and `log replay` wait, because they are incomplete without a slow one.
+    /// `backup create` and `log verify --replay` wait, because they are incomplete without a slow one.
     const fn only_reads(&self) -> bool {
+        if let Self::Incident(incident::Verb::Show(args)) = self {
+            return !args.writes_evidence();
+        }
+        if let Self::Log(log::Verb::Verify(args)) = self {
+            return !args.replays();
+        }
         matches!(
             self,
-            Self::Action(action::Verb::Current(_))
-                | Self::Agent(agent::Verb::List(_))
+            Self::Agent(agent::Verb::List(_))
                 | Self::Board(_)
                 | Self::Budget(budget::Verb::Show(_))
                 | Self::Charter(
@@ -201,19 +199,15 @@ impl Command {
                         | decision::Verb::Certificate(_)
                 )
                 | Self::Doctor(_)
-                | Self::Draft(draft::Verb::List | draft::Verb::Show(_))
+                | Self::Draft(draft::Verb::List { .. })
                 | Self::Drill(drill::Verb::Report(_))
-                | Self::Evidence(evidence::Verb::Get(_))
                 | Self::Hosts(hosts::Verb::Status(_))
-                | Self::Incident(incident::Verb::List(_) | incident::Verb::Show(_))
+                | Self::Incident(incident::Verb::List(_))
+                | Self::Key(key::Verb::Show(key::ShowArgs { webhook: true, .. }))
                 | Self::Log(
-                    log::Verb::Checkpoint(_)
-                        | log::Verb::Entries(_)
-                        | log::Verb::Prove(_)
-                        | log::Verb::Verify(_)
-                        | log::Verb::Export(_)
+                    log::Verb::Checkpoint(_) | log::Verb::Entries(_) | log::Verb::Export(_)
                 )
-                | Self::Notify(notify::Verb::List(_) | notify::Verb::Sinks | notify::Verb::Key)
+                | Self::Notify(notify::Verb::List(_))
                 | Self::Overrides(overrides::Verb::List(_))
                 | Self::Proposal(proposal::Verb::List(_) | proposal::Verb::Show(_))
                 | Self::Quorum(quorum::Verb::List)
@@ -240,8 +234,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Demo(args) => demo::run(args, &env),
         Command::Coordinator(verb) => coordinator::run(verb, &env),
         Command::Agent(verb) => agent::run(verb, &env),
-        Command::Backup(verb) => backup::run(verb, &env),
-        Command::Restore(args) => restore::run(args, &env),
+        Command::Backup(verb) => block_on(backup::run(verb, &env)),
         Command::Data(verb) => block_on(data::run(verb, &env)),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
@@ -255,7 +248,6 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
         Command::Draft(verb) => block_on(draft::run(verb, &env)),
         Command::Notify(verb) => block_on(notify::run(verb, &env)),
-        Command::Evidence(verb) => block_on(evidence::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),
         Command::Log(verb) => block_on(log::run(verb, &env)),
         Command::Incident(verb) => block_on(incident::run(verb, &env)),

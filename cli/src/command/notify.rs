@@ -15,7 +15,7 @@ use quorate_proto::pb::v1::{Decision, InspectSinksResponse, ListNotificationsReq
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::Format;
-use crate::view::notify::{CreatedFiles, Keys, Sinks, Tests, draw_notification};
+use crate::view::notify::{CreatedFiles, Keys, Tests, draw_notification};
 
 /// Subcommands of `notify`.
 #[derive(Debug, Subcommand)]
@@ -26,26 +26,15 @@ Examples:
   quorate notify list
   quorate notify list --undelivered -o json")]
     List(ListArgs),
-    /// Show each coordinator's sinks; exits with 3 if they differ
-    #[command(after_help = "\
-Examples:
-  quorate notify sinks
-  quorate notify sinks -o json")]
-    Sinks,
     /// Have every coordinator send a test event; exits with 3 unless all arrive
     #[command(after_help = "\
 Examples:
   quorate notify test
   quorate notify test pager --coordinator 2
 
-A test opens one PagerDuty alert of severity `info`, and resolves it after 15 s.")]
+A test opens one PagerDuty alert of severity `info`, and resolves it after 15 s.
+`quorate doctor --all` lists each coordinator's sinks.")]
     Test(TestArgs),
-    /// Print the public keys that verify webhooks
-    #[command(after_help = "\
-Examples:
-  quorate notify key
-  quorate notify key -o json")]
-    Key,
     /// Create the webhook key and Alertmanager's token for a deployment that lacks them
     #[command(after_help = "\
 Examples:
@@ -89,28 +78,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::List(args) => list(&args, env).await,
         Verb::Test(args) => test(&args, env).await,
-        Verb::Sinks => {
-            let (coordinators, is_whole) = inspect(&env.session()?, None, env).await?;
-            let same = |one: &InspectSinksResponse| (one.sinks.clone(), one.alertmanager_token);
-            let is_equal = coordinators.array_windows().all(|[one, next]| same(one) == same(next));
-            env.printer.print(&Sinks { coordinators })?;
-            if !is_equal {
-                env.printer.explain("the coordinators differ; each sends only to its own sinks, as the leader or a survivor");
-            }
-            Ok(if is_equal && is_whole { Exit::Ok } else { Exit::Negative })
-        }
-        Verb::Key => {
-            let (coordinators, _) = inspect(&env.session()?, None, env).await?;
-            let public_keys: BTreeSet<String> =
-                coordinators.into_iter().flat_map(|one| one.public_keys).collect();
-            if public_keys.is_empty() {
-                let failure = Failure::config("no coordinator has a key");
-                return Err(
-                    failure.help("run `quorate notify init`, then restart the coordinators")
-                );
-            }
-            env.succeed(&Keys { public_keys })
-        }
         Verb::Init(InitArgs { config }) => {
             let loaded = quorate_coordinator::Config::load(&config)
                 .map_err(|error| crate::service::refused(&config, &error))?;
@@ -119,6 +86,18 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             env.succeed(&CreatedFiles { created })
         }
     }
+}
+
+/// Prints the public keys that verify the coordinators' webhooks.
+pub(super) async fn webhook_keys(env: &Env) -> CommandResult {
+    let (coordinators, _) = inspect(&env.session()?, None, env).await?;
+    let public_keys: BTreeSet<String> =
+        coordinators.into_iter().flat_map(|one| one.public_keys).collect();
+    if public_keys.is_empty() {
+        let failure = Failure::config("no coordinator has a key");
+        return Err(failure.help("run `quorate notify init`, then restart the coordinators"));
+    }
+    env.succeed(&Keys { public_keys })
 }
 
 async fn list(args: &ListArgs, env: &Env) -> CommandResult {

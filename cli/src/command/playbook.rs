@@ -1,4 +1,4 @@
-//! `quorate playbook`: validates, lists and shows playbooks offline.
+//! `quorate playbook`: validates and shows playbooks offline.
 
 mod show;
 
@@ -11,35 +11,24 @@ use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{carrier_of, carriers_of, is_out_of_reach};
 use quorate_node::playbook::{Playbook, PlaybookRefused, Step};
 use quorate_ops::failure::Failure;
-use quorate_ops::files::playbook::{read, read_for, refused};
+use quorate_ops::files::playbook::{read_for, refused};
 use quorate_ops::files::read_amendment;
 use serde::Serialize;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::output::{Paper, View};
+use crate::output::{Paper, View, items};
 
 /// Subcommands of `playbook`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Validate playbooks, and check that a charter pins them
+    /// Validate and list playbooks, and check that a charter pins them
     #[command(after_help = "\
 Examples:
   quorate playbook check deploy/playbooks/*.toml
+  quorate playbook check s35-node-crash.toml --details
   quorate playbook check s35-node-crash.toml --charter prod/charter.leaf")]
     Check(Files),
-    /// List playbooks with their id, severity, steps and digest
-    #[command(after_help = "\
-Examples:
-  quorate playbook list deploy/playbooks/*.toml
-  quorate playbook list deploy/playbooks/*.toml -o json")]
-    List(Files),
-    /// Show a playbook's triggers, steps and closing checks
-    #[command(after_help = "\
-Examples:
-  quorate playbook show deploy/playbooks/s35-node-crash.toml
-  quorate playbook show deploy/playbooks/s35-node-crash.toml -o json")]
-    Show(ShowArgs),
 }
 
 /// Playbooks, and the charter to check them against.
@@ -54,30 +43,24 @@ pub(crate) struct Files {
     /// Only this cluster of the charter
     #[arg(long, value_name = "NAME", requires = "charter")]
     cluster: Option<ClusterId>,
+    /// Show each playbook's triggers, steps and closing checks
+    #[arg(long)]
+    details: bool,
 }
 
-/// Arguments of `playbook show`.
-#[derive(Debug, Args)]
-pub(crate) struct ShowArgs {
-    /// The playbook
-    file: PathBuf,
-}
-
-pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
-    match verb {
-        Verb::Check(files) => {
-            let page = page(&files)?;
-            env.printer.print(&page)?;
-            page.warnings.iter().for_each(|warning| env.printer.say(warning));
-            env.printer.say(format!("well formed: {}", page.playbooks.len()));
-            Ok(Exit::Ok)
-        }
-        Verb::List(files) => env.succeed(&page(&files)?),
-        Verb::Show(args) => {
-            let (playbook, _) = read(&args.file)?;
-            env.succeed(&show::PlaybookDetails::of(&playbook, &args.file))
-        }
-    }
+pub(crate) fn run(Verb::Check(files): Verb, env: &Env) -> CommandResult {
+    let warnings = if files.details {
+        let page = page(&files, show::PlaybookDetails::of)?;
+        env.printer.print(&page)?;
+        page.warnings
+    } else {
+        let page = page(&files, Row::of)?;
+        env.printer.print(&page)?;
+        page.warnings
+    };
+    warnings.iter().for_each(|warning| env.printer.say(warning));
+    env.printer.say(format!("well formed: {}", files.files.len()));
+    Ok(Exit::Ok)
 }
 
 /// Checks that every step sets or asks for the parameters that its adapter needs.
@@ -85,7 +68,7 @@ fn check_parameters(playbook: &Playbook) -> Result<(), PlaybookRefused> {
     playbook.check_parameters(&|kind| carrier_of(playbook.system.as_str(), kind))
 }
 
-fn page(files: &Files) -> Result<Page, Failure> {
+fn page<T>(files: &Files, describe: fn(&Playbook, &Path) -> T) -> Result<Page<T>, Failure> {
     let charter = files.charter.as_deref().map(read_amendment).transpose()?;
     let charter = charter.map(|signed| signed.statement);
     let (mut playbooks, mut warnings) = (Vec::new(), Vec::new());
@@ -99,7 +82,7 @@ fn page(files: &Files) -> Result<Page, Failure> {
                 .map_err(|why| refused(path, &why))?;
             warnings.extend(out_of_reach(&playbook, charter, files.cluster.as_ref()));
         }
-        playbooks.push(Row::of(&playbook, path));
+        playbooks.push(describe(&playbook, path));
     }
     Ok(Page { playbooks, warnings })
 }
@@ -149,8 +132,8 @@ fn able(kind: Kind) -> String {
 }
 
 #[derive(Serialize)]
-struct Page {
-    playbooks: Vec<Row>,
+struct Page<T> {
+    playbooks: Vec<T>,
     /// Valid settings that nothing acts on, and steps that cannot be executed under the charter.
     warnings: Vec<String>,
 }
@@ -186,7 +169,7 @@ impl Row {
     }
 }
 
-impl View for Page {
+impl View for Page<Row> {
     fn draw(&self, paper: &mut Paper) {
         let rows = self.playbooks.iter().map(|row| {
             vec![
@@ -201,7 +184,22 @@ impl View for Page {
     }
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {
-        self.playbooks.iter().map(|row| serde_json::to_value(row).ok()).collect()
+        items(&self.playbooks)
+    }
+}
+
+impl View for Page<show::PlaybookDetails> {
+    fn draw(&self, paper: &mut Paper) {
+        for (index, playbook) in self.playbooks.iter().enumerate() {
+            if index > 0 {
+                paper.line("");
+            }
+            playbook.draw(paper);
+        }
+    }
+
+    fn items(&self) -> Option<Vec<serde_json::Value>> {
+        items(&self.playbooks)
     }
 }
 

@@ -26,13 +26,15 @@ use quorate_ops::session::Session;
 use quorate_ops::signing::{self, Signer};
 use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::{
-    GetProposalRequest, Proposal, ProposalState, VetoProposalRequest, VetoProposalResponse, View,
+    GetProposalRequest, ListOverridesRequest, Override, Proposal, ProposalState,
+    VetoProposalRequest, VetoProposalResponse, View,
 };
 
 use crate::args::{Mutation, Submission};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
+use crate::view::proposal::ProposalPage;
 use crate::view::short;
 
 pub(super) use wait::{wait_for, wait_for_outcome};
@@ -54,7 +56,7 @@ Examples:
   quorate proposal list
   quorate proposal list --state approved -o jsonl")]
     List(list::ListArgs),
-    /// Show a proposal, its votes and what it is waiting for
+    /// Show a proposal, its votes, its overrides and what it is waiting for
     #[command(after_help = "\
 Examples:
   quorate proposal show 9f3c41
@@ -244,7 +246,7 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
     let response = session
         .client
         .get_proposal(GetProposalRequest {
-            id,
+            id: id.clone(),
             consistency: session.consistency,
             view: View::Full.into(),
         })
@@ -253,7 +255,8 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
         let text = response.proposal.unwrap_or_default().text;
         env.printer.document(&text)?;
     } else {
-        env.printer.print(&response)?;
+        let overrides = overrides_in_force(&session, id, env).await;
+        env.printer.print(&ProposalPage { answer: &response, overrides })?;
         if let Some(proposal) = &response.proposal {
             for line in crate::view::next_votes(proposal, &session.context.contexts) {
                 env.printer.say(line);
@@ -262,6 +265,20 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Returns the overrides of one proposal, or with an empty id of all. A failed call is only a warning.
+pub(super) async fn overrides_in_force(
+    session: &Session,
+    proposal_id: String,
+    env: &Env,
+) -> Vec<Override> {
+    let request = ListOverridesRequest { proposal_id, consistency: session.consistency };
+    let answer = Box::pin(session.client.list_overrides(request)).await;
+    answer.map(|answer| answer.overrides).unwrap_or_else(|error| {
+        env.printer.say(format!("warning: overrides are not shown: {error}"));
+        Vec::new()
+    })
 }
 
 /// Prints why observers have not voted on an open proposal, or which proposal has superseded it.

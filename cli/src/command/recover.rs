@@ -1,5 +1,7 @@
 //! `quorate recover`: continue the log after the coordinators have lost their quorum for good.
 
+mod backup;
+
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -25,16 +27,20 @@ use crate::view::settlement::attest_plan;
 /// Subcommands of `recover`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Suspend a surviving coordinator's host, and copy its certified log
+    /// Suspend a surviving coordinator's host, and copy its certified log; or take that from a backup
     #[command(after_help = "\
 Examples:
   quorate recover collect --out host1.collection
   quorate recover collect --config prod/coordinator-1/coordinator.toml --out host1.collection
   quorate recover collect --from host4.collection --out host1.collection
+  quorate recover collect --backup monday.backup --out host1.collection
 
 If a guarded cluster is down, run `quorate declare-dead` instead: it leads through these steps too.
 Run this on each surviving coordinator's host. The host then cosigns nothing and starts no member
-until `recover apply` or `recover abort`. A running coordinator pauses and resumes by itself.")]
+until `recover apply` or `recover abort`. A running coordinator pauses and resumes by itself.
+
+Use --backup only if every coordinator's store is lost, and power off the old coordinators' hosts
+first. Everything decided after the backup is lost. It is safe to repeat.")]
     Collect(CollectArgs),
     /// Plan a new incarnation from the longest certified log, and report what it loses
     #[command(after_help = "\
@@ -103,6 +109,12 @@ pub(crate) struct CollectArgs {
     /// A collection or `log export` to take the log from, if this host's store holds less
     #[arg(long, value_name = "FILE")]
     from: Option<PathBuf>,
+    /// Take the log from this file of `backup create`; if --config is missing, the backup's is written there
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["head", "from"])]
+    backup: Option<PathBuf>,
+    /// The charter you trust, besides the coordinator's own [default: the context's]
+    #[arg(long, value_name = "FILE", requires = "backup")]
+    charter: Option<PathBuf>,
     /// Write the collection to this file; it holds no secret
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -215,7 +227,10 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
-fn collect(args: CollectArgs, env: &Env) -> CommandResult {
+fn collect(mut args: CollectArgs, env: &Env) -> CommandResult {
+    if let Some(from) = args.backup.take() {
+        return backup::run(from, args, env);
+    }
     let request = Collect {
         config: args.config,
         agent_configs: args.agent_config,

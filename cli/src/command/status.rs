@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
+use quorate_attest::id::ClusterId;
+use quorate_client::Filter;
 use quorate_node::app::drift;
 use quorate_ops::advice::{Condition, Recovery, examine, restrictions, ungated_hosts};
 use quorate_ops::declare_dead::Quorum;
@@ -12,6 +14,8 @@ use quorate_ops::settle;
 use quorate_proto::pb::v1::{ClusterReading, GetStatusRequest, GetStatusResponse, ServiceState};
 use quorate_proto::planner::in_context;
 
+use super::log::filter;
+use super::proposal::overrides_in_force;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
@@ -32,8 +36,12 @@ Examples:
   quorate status --check
 
 The page begins with each cluster's verdict: serving, degraded, not serving or unknown, with the
-reason and the next command. It ends with all steps of a recovery that is due.")]
+reason and the next command. It shows each running action, and how to free a stuck one. It ends with
+all steps of a recovery that is due.")]
 pub(crate) struct StatusArgs {
+    /// Only this cluster
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterId>,
     /// Refresh repeatedly: redraws on a terminal, otherwise prints JSON lines [default interval:
     /// 2s]
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "SPAN",
@@ -105,7 +113,13 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
             env!("CARGO_PKG_VERSION")
         ));
     }
-    let status = Box::pin(page(session, status, env)).await;
+    let mut status = Box::pin(page(session, status, env)).await;
+    if let Some(cluster) = &args.cluster {
+        status.keep_only(cluster.as_str());
+        if status.status.clusters.is_empty() {
+            filter::check(session, &Filter::new().cluster(cluster.as_str())).await?;
+        }
+    }
     if args.watch.is_none() {
         env.printer.print(&status)?;
         if env.printer.format() == Format::Table {
@@ -166,11 +180,12 @@ async fn without_quorum(
     let (answers, readings) =
         tokio::join!(Box::pin(client.status_everywhere()), Box::pin(client.cluster_readings()));
     failure = Quorum::check_disks(&answers).err().unwrap_or(failure);
-    let readings = readings.unwrap_or_default();
+    let mut readings = readings.unwrap_or_default();
+    readings.retain(|it| args.cluster.as_ref().is_none_or(|only| only.as_str() == it.cluster));
     let page = if readings.is_empty() {
         None
     } else {
-        Box::pin(last_known(&session, &readings, env)).await
+        Box::pin(last_known(&session, &readings, args.cluster.as_ref(), env)).await
     };
     let (status, (recovery, conditions)) = page.unwrap_or_default();
     for Condition { cluster, member, condition, cause, .. } in &conditions {
@@ -204,10 +219,12 @@ async fn without_quorum(
 async fn last_known(
     session: &Session,
     readings: &[ClusterReading],
+    only: Option<&ClusterId>,
     env: &Env,
 ) -> Option<(GetStatusResponse, (Vec<Recovery>, Vec<Condition>))> {
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
-    let status = session.client.get_status(request).await.ok()?;
+    let mut status = session.client.get_status(request).await.ok()?;
+    status.clusters.retain(|it| only.is_none_or(|only| only.as_str() == it.name));
     let context = env.global.connection.context.as_deref();
     let (mut advice, mut conditions) = (Vec::new(), Vec::new());
     for cluster in &status.clusters {
@@ -237,7 +254,8 @@ fn is_skewed(one: &str, other: &str) -> bool {
 /// Adds the readings, the restrictions and the advice to the coordinator's answer.
 async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
     let context = env.global.connection.context.as_deref();
-    let mut readings = readings(session, env).await;
+    let (mut readings, overrides) =
+        tokio::join!(readings(session, env), overrides_in_force(session, String::new(), env));
     let restrictions = restrictions(&readings, context);
     let restrictions = restrictions.unwrap_or_else(|failure| {
         env.printer.say(format!("warning: {}; run `quorate status` again", failure.message));
@@ -261,6 +279,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         readings,
         conditions,
         restrictions,
+        overrides,
         settlement,
         unheard,
         upgrade,

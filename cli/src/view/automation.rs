@@ -2,23 +2,16 @@
 
 use quorate_proto::pauses::{OWN_MEMBERS_ONLY, binds};
 use quorate_proto::pb::v1::{
-    Action, ClusterStatus, ListActionsResponse, ListBudgetsResponse, ListOverridesResponse,
-    ListPausesResponse, Override, Pause, ReissueActionResponse, SubmitActResponse,
-    SubmitOverrideResponse, SubmitPauseResponse,
+    Action, ClusterStatus, ListBudgetsResponse, ListPausesResponse, Override, Pause,
+    ReissueActionResponse, SubmitActResponse, SubmitOverrideResponse, SubmitPauseResponse,
 };
 
 use super::{at, lasts, read_line, short, span_ms};
 use crate::output::{Paper, Tone, View, items, time::span};
 
-const NOTHING_RUNS: &str =
-    "no remediation is running; `quorate status` shows bans, halts and isolations";
-
 /// Draws the running action of one cluster.
 pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
-    let Some(decision) = &action.decision else {
-        paper.line(format_args!("{}: {NOTHING_RUNS}", action.cluster));
-        return;
-    };
+    let Some(decision) = &action.decision else { return };
     let stuck = if action.stuck { paper.tone(Tone::Bad, "STUCK ") } else { String::new() };
     let heading = format!(
         "{}: {stuck}{} {}  token {}",
@@ -33,22 +26,6 @@ pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
         ("  command", action.command.clone()),
         ("  last resort", action.last_resort.clone()),
     ]);
-}
-
-impl View for ListActionsResponse {
-    fn draw(&self, paper: &mut Paper) {
-        read_line(paper, self.read.as_ref());
-        for action in &self.actions {
-            draw_action(paper, action);
-        }
-        if self.actions.is_empty() {
-            paper.line(NOTHING_RUNS);
-        }
-    }
-
-    fn items(&self) -> Option<Vec<serde_json::Value>> {
-        items(&self.actions)
-    }
 }
 
 impl View for ListBudgetsResponse {
@@ -151,15 +128,19 @@ fn override_row(paper: &Paper, one: &Override) -> Vec<String> {
 
 const OVERRIDE_HEADER: [&str; 6] = ["override", "rule", "proposal", "by", "expires", "reason"];
 
-impl View for ListOverridesResponse {
-    fn draw(&self, paper: &mut Paper) {
-        read_line(paper, self.read.as_ref());
-        let rows = self.overrides.iter().map(|one| override_row(paper, one)).collect();
+/// Draws the overrides in force, if there are any.
+pub(super) fn draw_overrides(paper: &mut Paper, overrides: &[Override]) {
+    if !overrides.is_empty() {
+        let rows = overrides.iter().map(|one| override_row(paper, one)).collect();
+        paper.heading("Overrides in force");
         paper.table(&OVERRIDE_HEADER, rows);
     }
+}
 
-    fn items(&self) -> Option<Vec<serde_json::Value>> {
-        items(&self.overrides)
+impl View for quorate_proto::pb::v1::ListOverridesResponse {
+    fn draw(&self, paper: &mut Paper) {
+        read_line(paper, self.read.as_ref());
+        draw_overrides(paper, &self.overrides);
     }
 }
 

@@ -17,7 +17,7 @@ pub(crate) struct DoctorPage {
 
 impl View for DoctorPage {
     fn draw(&self, paper: &mut Paper) {
-        let Report { verdict, findings, notes, tolerance, recovery, .. } = &self.report;
+        let Report { verdict, findings, notes, tolerance, recovery, sinks, .. } = &self.report;
         for finding in
             findings.iter().filter(|it| self.shows_passed || it.result != Outcome::Passed)
         {
@@ -25,6 +25,11 @@ impl View for DoctorPage {
         }
         for note in notes.iter().filter(|_| !self.shows_passed) {
             paper.line(format_args!("note         {note}"));
+        }
+        let differ = findings.iter().any(|it| it.check == "sinks" && it.result != Outcome::Passed);
+        if !sinks.is_empty() && (self.shows_passed || differ) {
+            paper.heading("Notifications");
+            super::notify::draw_sinks(paper, sinks);
         }
         if !tolerance.is_empty() {
             paper.heading("Tolerated losses");

@@ -109,26 +109,19 @@ impl View for ListNotificationsResponse {
     }
 }
 
-/// The result of `notify sinks`.
-#[derive(Serialize)]
-pub(crate) struct Sinks {
-    pub(crate) coordinators: Vec<InspectSinksResponse>,
-}
-
-impl View for Sinks {
-    fn draw(&self, paper: &mut Paper) {
-        let row = |one: &InspectSinksResponse| {
-            let sinks = one.sinks.iter();
-            let sinks: Vec<String> = sinks
-                .map(|it| format!("{} ({}: {})", it.name, it.r#type, it.topics.join(" ")))
-                .collect();
-            let sinks = if sinks.is_empty() { "none".to_owned() } else { sinks.join(", ") };
-            let token = if one.alertmanager_token { "yes" } else { "no" };
-            vec![one.coordinator_id.to_string(), token.to_owned(), sinks]
-        };
-        let rows = self.coordinators.iter().map(row).collect();
-        paper.table(&["coordinator", "alertmanager token", "sinks"], rows);
-    }
+/// Draws whom each coordinator notifies.
+pub(super) fn draw_sinks(paper: &mut Paper, coordinators: &[InspectSinksResponse]) {
+    let row = |one: &InspectSinksResponse| {
+        let sinks = one.sinks.iter();
+        let sinks: Vec<String> = sinks
+            .map(|it| format!("{} ({}: {})", it.name, it.r#type, it.topics.join(" ")))
+            .collect();
+        let sinks = if sinks.is_empty() { "none".to_owned() } else { sinks.join(", ") };
+        let token = if one.alertmanager_token { "yes" } else { "no" };
+        vec![one.coordinator_id.to_string(), token.to_owned(), sinks]
+    };
+    let rows = coordinators.iter().map(row).collect();
+    paper.table(&["coordinator", "alertmanager token", "sinks"], rows);
 }
 
 /// The result of `notify test`.
@@ -152,7 +145,7 @@ impl View for Tests {
     }
 }
 
-/// The result of `notify key`.
+/// The result of `key show --webhook`.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Keys {

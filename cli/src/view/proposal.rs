@@ -5,9 +5,10 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::run::Run;
 use quorate_proto::pb::v1::{
     ActionClass, Assessment, Budget, GetProposalResponse, ListProposalsResponse,
-    OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitEvidenceResponse,
+    OpenProposalResponse, Override, Proposal, ProposalState, Refusal, SubmitEvidenceResponse,
     SubmitVoteResponse, VetoProposalResponse,
 };
+use serde::Serialize;
 
 use super::{
     act_words, at, last, lasts, listed_act, ms, progress, read_line, short, tally_lines, word,
@@ -126,6 +127,22 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
 impl View for Proposal {
     fn draw(&self, paper: &mut Paper) {
         draw(paper, self);
+    }
+}
+
+/// A proposal, and the overrides that lift a rule for it.
+#[derive(Serialize)]
+pub(crate) struct ProposalPage<'a> {
+    #[serde(flatten)]
+    pub answer: &'a GetProposalResponse,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<Override>,
+}
+
+impl View for ProposalPage<'_> {
+    fn draw(&self, paper: &mut Paper) {
+        self.answer.draw(paper);
+        super::automation::draw_overrides(paper, &self.overrides);
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor};
 use quorate_ops::upgrade;
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
-    MemberStatus, ServiceState,
+    MemberStatus, Override, ServiceState,
 };
 use quorate_proto::planner::{Caution, FirstStep, in_context};
 use serde::Serialize;
@@ -241,6 +241,9 @@ pub(crate) struct StatusPage {
     /// The halts and isolations in force.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restrictions: Vec<Restriction>,
+    /// The overrides in force.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub overrides: Vec<Override>,
     /// The settlement of a restore, while it is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settlement: Option<OpenSettlement>,
@@ -253,6 +256,18 @@ pub(crate) struct StatusPage {
     /// The caller's `--context`, which suggested commands repeat.
     #[serde(skip)]
     pub context: Option<String>,
+}
+
+impl StatusPage {
+    /// Drops the other clusters. What concerns the coordinators stays.
+    pub(crate) fn keep_only(&mut self, cluster: &str) {
+        self.status.clusters.retain(|it| it.name == cluster);
+        self.recovery.retain(|it| it.cluster == cluster);
+        self.readings.retain(|it| it.cluster == cluster);
+        self.conditions.retain(|it| it.cluster == cluster);
+        self.restrictions.retain(|it| it.cluster == cluster);
+        self.overrides.retain(|it| it.cluster == cluster);
+    }
 }
 
 /// The reason and the command for raising the rules.
@@ -283,6 +298,7 @@ impl View for StatusPage {
             paper.toned(tone, format!("{sign} {why}. Each operator runs: {command}"));
         }
         draw_status(&self.status, &self.readings, &self.restrictions, &self.conditions, paper);
+        automation::draw_overrides(paper, &self.overrides);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
             let mut own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);

@@ -61,7 +61,7 @@ fn an_incident_is_closed_with_a_file_that_anybody_verifies_offline() {
 
     // Written, read back, verified, and only then signed; a file that says the same is kept.
     let file = site.file("kept").join("evidence.json");
-    site.json(&["incident", "evidence", &incident, "--out", text(&file)]);
+    site.json(&["incident", "show", &incident, "--out", text(&file)]);
     let first = fs::read(&file).expect("the file");
     let answer = site.close(&incident, &["--out", text(&file)]).good();
     let answer: Value = serde_json::from_str(&answer).expect("JSON");
@@ -87,7 +87,7 @@ fn an_incident_is_closed_with_a_file_that_anybody_verifies_offline() {
     let without = document["decisions"][0]["certificate"].as_str().expect("a certificate");
     site.wait("newer heads", |site| {
         drop(fs::remove_file(&again));
-        site.json(&["incident", "evidence", &incident, "--out", text(&again)]);
+        site.json(&["incident", "show", &incident, "--out", text(&again)]);
         let newer: Value = serde_json::from_slice(&fs::read(&again).ok()?).ok()?;
         (newer["decisions"][0]["certificate"] != without).then_some(())
     });
@@ -114,7 +114,7 @@ fn a_lost_record_is_brought_or_answered_for(site: &Site, incident: &str) {
     let kept = site.prod().join("agent-n2/data/evidence/shop/1-restart.json");
     assert_eq!(fs::read(&kept).expect("the agent's record"), bytes);
     let brought = site.file("brought.json");
-    let evidence = ["incident", "evidence", incident, "--out"];
+    let evidence = ["incident", "show", incident, "--out"];
     let with = |file: &Path, more: &[&str]| {
         site.quorate(&[&evidence[..], &[text(file), "-o", "json"], more].concat())
     };
@@ -232,7 +232,7 @@ fn an_incident_cannot_be_closed_with_an_open_decision_but_can_after_a_veto() {
     site.certified("2");
     let error = site.close("i-1", &[]).refused(7, "SLOT_BUSY");
     assert_eq!(error["metadata"]["token"], "1.1", "{error}");
-    assert_eq!(error["help"], "quorate action current --cluster shop");
+    assert_eq!(error["help"], "quorate status --cluster shop");
 
     let vetoed = drill("i-2");
     site.close("i-2", &[]).refused(2, "BAD_ARGUMENT");

@@ -86,14 +86,16 @@ fn a_decision_by_offline_votes_is_certified_exported_and_verified() {
     fs::write(&log, deployment.quorate(&["log", "export"]).good()).expect("written");
     quorate(&["log", "verify", text(&log), "--charter", text(&charter)]).good();
     let evidence = deployment.file("replay.json");
-    deployment.quorate(&["log", "replay", text(&log), "--evidence", text(&evidence)]).good();
+    deployment
+        .quorate(&["log", "verify", text(&log), "--replay", "--evidence", text(&evidence)])
+        .good();
     let replayed = fs::read_to_string(&evidence).expect("evidence");
     let replayed: serde_json::Value = serde_json::from_str(&replayed).expect("JSON");
     let equal = |one: &serde_json::Value| one["result"] == "equal";
     assert!(replayed["compared"].as_array().is_some_and(|all| all.iter().any(equal)), "{replayed}");
     let wrong = format!("sha256:{}", "0".repeat(64));
     deployment
-        .quorate(&["log", "replay", text(&log), "--against", &wrong, "-o", "json"])
+        .quorate(&["log", "verify", text(&log), "--replay", "--against", &wrong, "-o", "json"])
         .refused(3, "VERIFICATION_FAILED");
 
     // Any changed byte is found, wherever it is.
@@ -121,13 +123,12 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
         &["decision", "watch", "--count", "1"],
         &["log", "checkpoint"],
         &["log", "entries"],
-        &["log", "prove", "1"],
-        &["log", "prove", "--since", "1"],
-        &["action", "current"],
+        &["log", "checkpoint", "--prove", "1"],
+        &["log", "checkpoint", "--since", "1"],
+        &["status", "--cluster", "shop"],
         &["agent", "list"],
         &["budget", "show"],
         &["charter", "show"],
-        &["override", "list"],
         &["quorum", "list"],
         &["automation", "pause", "--reason", "CHG-1", "--for", "1h"],
         &["automation", "resume", "--reason", "CHG-1 done"],
@@ -161,7 +162,7 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
     );
     refused(&["proposal", "show", "deadbeef"], 1, "UNKNOWN_PROPOSAL");
     refused(&["decision", "show", "99"], 1, "UNKNOWN_DECISION");
-    refused(&["log", "prove", "99"], 2, "INDEX_OUT_OF_RANGE");
+    refused(&["log", "checkpoint", "--prove", "99"], 2, "INDEX_OUT_OF_RANGE");
     refused(&["quorum", "transfer-leader", "--expect-leader", "9"], 7, "EXPECTATION_FAILED");
     refused(&["quorum", "remove", "3"], 2, "BAD_ARGUMENT");
     // The slot is taken: `--dry-run` ends like the real call would.

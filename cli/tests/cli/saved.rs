@@ -84,7 +84,7 @@ fn a_title_may_be_in_any_language_but_has_no_control_characters() {
     let old = PLAYBOOK.lines().find(|line| line.starts_with("title")).expect("a title");
     let list = |title: &str| {
         fs::write(&file, PLAYBOOK.replace(old, &format!("title = \"{title}\""))).expect("written");
-        quorate(&["playbook", "list", text(&file), "-o", "json"])
+        quorate(&["playbook", "check", text(&file), "-o", "json"])
     };
     for title in ["Zoë’s node", "خرابی گره\u{200c}ها", &"障".repeat(256)] {
         let page: serde_json::Value = serde_json::from_str(&list(title).good()).expect("JSON");

@@ -96,7 +96,7 @@ async fn a_lost_host_holds_no_slot_and_a_running_agent_removes_its_member() {
     let (export, charter, file) = (path("log.export"), path("charter.leaf"), path("lost.json"));
     std::fs::write(&export, deployment.stdout("o1", &["log", "export"])).expect("written");
     drop(text(&deployment, &["log", "verify", &export, "--charter", &charter]));
-    drop(text(&deployment, &["log", "replay", &export]));
+    drop(text(&deployment, &["log", "verify", &export, "--replay"]));
     drop(text(&deployment, &["incident", "close", "lost", "--reason", "over", "--out", &file]));
     let evidence = std::fs::read_to_string(&file).expect("the evidence file");
     assert!(evidence.contains("cancelled before any executor claimed it"), "{evidence}");

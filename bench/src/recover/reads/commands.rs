@@ -36,7 +36,6 @@ pub(super) async fn time(
     let Names { decision, proposal, incident, leaf } = names;
     let plain = [
         "status",
-        "action current",
         "agent list",
         "budget show",
         "charter show",
@@ -47,14 +46,13 @@ pub(super) async fn time(
         "log checkpoint",
         "log entries",
         "notify list",
-        "override list",
         "proposal list",
         "quorum list",
     ];
     let mut all =
         Vec::from_iter(plain.map(|line| (line.to_owned(), line.to_owned(), Kind::Current)));
     all.extend(
-        ["doctor", "hosts status", "notify sinks", "notify key"]
+        ["doctor", "hosts status", "key show --webhook"]
             .map(|it| (it.to_owned(), it.to_owned(), Kind::Survey)),
     );
     let decision = format!("{CLUSTER}/{decision}");
@@ -62,10 +60,10 @@ pub(super) async fn time(
         ("decision show", decision.as_str(), Kind::Current),
         ("decision certificate", &decision, Kind::Current),
         ("incident show", incident, Kind::Current),
-        ("log prove", &leaf.to_string(), Kind::Current),
+        ("log checkpoint --prove", &leaf.to_string(), Kind::Current),
         ("proposal show", proposal, Kind::Current),
-        ("draft show", "0000000000000000", Kind::Absent),
-        ("evidence get", &decision, Kind::Absent),
+        ("draft list 0000000000000000", "", Kind::Absent),
+        ("decision show --evidence", &decision, Kind::Absent),
         ("drill report", "", Kind::Absent),
         ("log verify", "", Kind::WholeLog),
         ("log export", "", Kind::WholeLog),

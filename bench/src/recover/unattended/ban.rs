@@ -1,6 +1,6 @@
 //! One of four neo-go validators double-signs, and an operator submits the two Commits.
 //!
-//! The figure is the time from the start of `quorate evidence submit` until the firewall of every
+//! The figure is the time from the start of `quorate ban --evidence` until the firewall of every
 //! other validator lists the signer. It needs root, `nft` and `openssl`.
 
 use std::path::Path;
@@ -38,7 +38,8 @@ fn measure(quorate: &Path, directory: &Path, parties: bool) -> Result<f64> {
     let target = format!("member:{}", network.validator(SIGNER).name);
 
     let started = Instant::now();
-    let submitted = guarded.deployment.quorate(&["evidence", "submit", &target, "commits.txt"]);
+    let submitted =
+        guarded.deployment.quorate(&["ban", &target, "--evidence", "commits.txt", "--no-wait"]);
     ensure!(submitted.status.success(), "{}", String::from_utf8_lossy(&submitted.stderr));
     let enforced = || (0..SIGNER).all(|at| blocks_signer(network, at)).then(|| started.elapsed());
     let taken = poll(Duration::from_secs(60), enforced).context("the ban is not enforced")?;

@@ -1,6 +1,7 @@
 //! Verifies the content of a backup, while it is written or read.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
@@ -185,19 +186,21 @@ fn foreign(path: &Path, last: &Charter, pinned: &Charter) -> Failure {
 /// # Errors
 /// The file is unreadable, truncated, changed, or of another deployment.
 pub fn verify(
+    input: Box<dyn Read>,
     path: &Path,
     pinned: Option<&Charter>,
     progress: OnProgress<'_>,
 ) -> Result<Summary, Failure> {
-    Ok(read(path, pinned.as_slice(), progress)?.summary)
+    Ok(read(input, path, pinned.as_slice(), progress)?.summary)
 }
 
 pub(super) fn read(
+    input: Box<dyn Read>,
     path: &Path,
     pinned: &[&Charter],
     progress: OnProgress<'_>,
 ) -> Result<VerifiedBackup, Failure> {
-    let mut reader = Reader::open(path)?;
+    let mut reader = Reader::open(input, path)?;
     let mut checker = Checker::new();
     loop {
         let item = reader.next()?;

@@ -17,7 +17,6 @@ use quorate_attest::id::Digest;
 use quorate_platform::file;
 use sha2::{Digest as _, Sha256};
 
-use crate::audit;
 use crate::failure::Failure;
 
 const HEADER: &str = "quorate-backup/v1\n";
@@ -67,6 +66,12 @@ impl Kind {
             Self::TlsKey => "tls-key",
         }
     }
+}
+
+/// Returns whether `start`, the first bytes of a file, are those of a backup of any format, or of a truncated one.
+#[must_use]
+pub fn begins(start: &[u8]) -> bool {
+    start.starts_with(HEADER_PREFIX.as_bytes()) || HEADER_PREFIX.as_bytes().starts_with(start)
 }
 
 /// A writer of one backup.
@@ -124,9 +129,9 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    /// Opens a backup and checks its header; `-` is standard input.
-    pub(super) fn open(path: &'a Path) -> Result<Self, Failure> {
-        let input = BufReader::new(audit::open(path)?);
+    /// Checks the header of `input`, the content of `path`.
+    pub(super) fn open(input: Box<dyn Read>, path: &'a Path) -> Result<Self, Failure> {
+        let input = BufReader::new(input);
         let size = fs::metadata(path).map_or(0, |metadata| metadata.len());
         let mut reader = Self { input, path, hasher: Sha256::new(), offset: 0, size };
         let line = reader.line()?;

@@ -11,6 +11,7 @@ mod restore;
 
 pub use self::check::{Summary, verify};
 pub use self::create::{Request, create};
+pub use self::format::begins;
 pub use self::restore::{Restore, Restored, restore};
 
 /// A stage of a backup, a verification or a restore.

@@ -22,8 +22,8 @@ use super::create::{load, named_files, read_local, stored_at};
 use super::format::{Item, Kind, Reader, StagedFile, refused};
 use super::{OnProgress, Progress, Stage};
 use crate::failure::{Failure, LocalReason};
-use crate::files;
 use crate::incarnation::{self, Collect, Collection};
+use crate::{audit, files};
 
 /// The unpacked log in the data directory, until it is collected.
 const EXPORT: &str = "restore.export";
@@ -77,7 +77,7 @@ pub fn restore(request: &Restore, progress: OnProgress<'_>) -> Result<Restored, 
         return Err(Failure::usage("this host has no charter to verify the backup against")
             .help("add `--charter FILE`, with charter.leaf from an operator or an agent"));
     }
-    let verified = check::read(path, &pinned, progress)?;
+    let verified = check::read(audit::open(path)?, path, &pinned, progress)?;
 
     let mut written = Vec::new();
     let config = install_files(&request.config, &verified, &mut written)?;
@@ -191,7 +191,7 @@ fn unpack(
     export: &StagedFile,
     progress: OnProgress<'_>,
 ) -> Result<(), Failure> {
-    let mut reader = Reader::open(path)?;
+    let mut reader = Reader::open(audit::open(path)?, path)?;
     loop {
         let item = reader.next()?;
         progress(Progress { stage: Stage::Unpack, done: reader.offset, total: reader.size });

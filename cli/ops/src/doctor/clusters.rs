@@ -206,7 +206,7 @@ fn obstacles(cluster: &ClusterStatus, findings: &mut Findings) {
     }
     if cluster.action.is_some() {
         let message = "an action holds the slot, so no other can start";
-        let fix = "wait for it; `quorate action current` shows its progress";
+        let fix = "wait for it; `quorate status` shows its progress";
         findings.add(Outcome::Warning, "slot", name, message, fix);
     } else {
         findings.pass("slot", name, "the slot is free");

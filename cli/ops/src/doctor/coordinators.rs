@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::Span;
 use quorate_proto::client::Attempt;
-use quorate_proto::pb::v1::HostStatus;
+use quorate_proto::pb::v1::{HostStatus, InspectSinksResponse};
 
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, CoordinatorSurvey, millis};
@@ -41,29 +41,30 @@ pub(super) fn check(survey: &CoordinatorSurvey, charter: &Charter, findings: &mu
     certification(survey, charter, findings);
     alarms(survey, findings);
     versions(survey, findings);
-    sinks(survey, charter, findings);
 }
 
-/// Warns if the coordinators differ in whom they notify, because each sends only to its own sinks.
-fn sinks(survey: &CoordinatorSurvey, charter: &Charter, findings: &mut Findings) {
-    // Each party has its own sinks, and must not copy another's secrets.
-    if charter.has_parties() {
-        return;
-    }
+/// Returns whom each coordinator notifies. Warns if they differ, because each sends only to its own sinks.
+pub(super) fn sinks(
+    survey: &CoordinatorSurvey,
+    charter: &Charter,
+    findings: &mut Findings,
+) -> Vec<InspectSinksResponse> {
     let listed = survey.answered().filter(|(id, _)| charter.node_ids().any(|listed| listed == *id));
-    let all: Vec<_> = listed.filter_map(|(_, answers)| answers.sinks.as_ref()).collect();
-    let Some(first) = all.first() else { return };
+    let all: Vec<_> = listed.filter_map(|(_, answers)| answers.sinks.clone()).collect();
+    // Each party has its own sinks, and must not copy another's secrets.
+    let Some(first) = all.first().filter(|_| !charter.has_parties()) else { return all };
     if all
         .iter()
         .all(|it| it.sinks == first.sinks && it.alertmanager_token == first.alertmanager_token)
     {
-        return findings.pass("sinks", ALL, "they all notify the same sinks");
+        findings.pass("sinks", ALL, "they all notify the same sinks");
+        return all;
     }
     let message = "they differ in their sinks or in Alertmanager's token; each notifies only its \
                    own sinks, as the leader or as the survivor of an outage";
-    let fix = "compare them with `quorate notify sinks`; copy [notify], webhook.pem and \
-               alertmanager.token to the one that lacks them, and restart it";
+    let fix = "give every coordinator's host the same quorate.toml and secrets, and run `quorate up` there";
     findings.add(Outcome::Warning, "sinks", ALL, message, fix);
+    all
 }
 
 /// Warns if the coordinators and this program are not all of one release.
@@ -249,7 +250,7 @@ fn alarm(name: &str) -> (Outcome, &'static str) {
             "read its log; replace it with `quorate up --replace` if its data is damaged",
         ),
         "store-quota" => (Outcome::Failed, "free space on its volume, or raise store.quota_bytes"),
-        "stuck" => (Outcome::Failed, "run `quorate action current`, then re-issue or abandon it"),
+        "stuck" => (Outcome::Failed, "run `quorate status`, then re-issue or abandon it"),
         "cannot-vote" => (Outcome::Failed, "make the agent's data directory writable, with space"),
         "clock" => (Outcome::Failed, "synchronise the clocks, and follow the message"),
         "escalated" | "unverified" | "overdue" => {

@@ -87,6 +87,7 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
         regrowth::check(&context, charter, &mut findings);
         regrowth::check_former_hosts(charter, &mut findings);
         losses::risks(charter, &playbooks, &mut findings);
+        report.sinks = coordinators::sinks(&survey, charter, &mut findings);
         report.tolerance = losses::tolerance(&survey, charter, &mut findings);
         report.recovery = losses::recovery(&survey, charter, &playbooks, &mut findings);
     } else {

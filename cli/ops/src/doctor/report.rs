@@ -1,7 +1,7 @@
 //! The findings of a readiness check, and its verdict.
 
 use quorate_proto::inspection::NOT_TRIED;
-use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
+use quorate_proto::pb::v1::{HostCheck, HostCheckResult, InspectSinksResponse};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -176,6 +176,8 @@ pub struct Report {
     pub tolerance: Vec<Tolerance>,
     /// The recovery time of each cluster that can be declared dead.
     pub recovery: Vec<RecoveryEstimate>,
+    /// Whom each coordinator that answered notifies.
+    pub sinks: Vec<InspectSinksResponse>,
 }
 
 impl Report {

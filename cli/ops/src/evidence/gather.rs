@@ -124,7 +124,7 @@ fn check_ended(known: &Known, wanted: &Wanted) -> Result<(), Failure> {
     Err(Failure::known(ErrorCode::SlotBusy, what)
         .with("decision", slot.token.number)
         .with("token", slot.token)
-        .help(shell::quorate("action current").option("--cluster", &wanted.cluster)))
+        .help(shell::quorate("status").option("--cluster", &wanted.cluster)))
 }
 
 async fn proof_of(session: &Session, index: LeafIndex) -> Result<String, Failure> {

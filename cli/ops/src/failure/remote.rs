@@ -105,8 +105,8 @@ fn no_quorum(attempts: &Attempts) -> Failure {
          coordinator's host",
         quorate_attest::shell::quorate("recover collect").option("--out", "survivor.collection")
     );
-    let restore = quorate_attest::shell::quorate("restore")
-        .argument("BACKUP")
+    let restore = quorate_attest::shell::quorate("recover collect")
+        .option("--backup", "BACKUP")
         .option("--out", "survivor.collection");
     let hosts_on = have + silent.iter().filter(|attempt| has_running_host(attempt)).count();
     let help = if let Some(one) = answered.iter().find(|one| one.why.contains(IS_SUSPENDED)) {

@@ -51,7 +51,7 @@ pub fn read(path: &Path) -> Result<Option<VerifierKey>, Failure> {
     }
     let public = parse(&text, path)?;
     let vkey = read_vkey(&key_file::vkey_path(path))
-        .map_err(|failure| failure.help("`quorate key import` creates both files"))?;
+        .map_err(|failure| failure.help("`quorate key generate --ssh-key` creates both files"))?;
     if *vkey.public() == public { Ok(Some(vkey)) } else { Err(mismatch(path)) }
 }
 

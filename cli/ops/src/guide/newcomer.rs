@@ -54,7 +54,7 @@ fn sink_steps(config: &Path) -> String {
          - Only for a webhook sink: copy webhook.pem from beside it to {folder}/webhook.pem.\n\
          - If alertmanager.token is beside it, copy that to {folder}/alertmanager.token; only \
          Alertmanager needs it. Add this host to any Prometheus and Alertmanager.\n\
-         Once it runs, check on an operator's machine with `quorate notify sinks` and \
+         Once it runs, check on an operator's machine with `quorate doctor` and \
          `quorate notify test`."
     )
 }

@@ -77,7 +77,7 @@ fn check_system(playbook: &Playbook, draft: &Draft, charter: &Charter) -> Result
         Some(adapter) => {
             let (id, system, cluster) = (&playbook.id, &playbook.system, &draft.cluster);
             let why = format!("{id} is for the adapter {system}, and {cluster} has {adapter}");
-            Err(Failure::usage(why).help("quorate playbook show FILE"))
+            Err(Failure::usage(why).help("quorate playbook check FILE --details"))
         }
     }
 }
@@ -115,7 +115,7 @@ fn place(
 }
 
 fn not_open(why: &NotOpen) -> Failure {
-    Failure::usage(why.to_string()).help("quorate playbook show FILE")
+    Failure::usage(why.to_string()).help("quorate playbook check FILE --details")
 }
 
 fn name(text: &str) -> Result<IncidentId, Failure> {

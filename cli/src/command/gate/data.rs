@@ -25,7 +25,7 @@ fn rejoin(config: &Config) -> shell::Command {
 pub(super) fn next_step(wrong: &WrongData, config: &Config) -> String {
     let rejoins = systems::declarations(&config.adapter).any(|it| it.rejoins);
     let other = match wrong.awaited {
-        Awaited::Outcome => return "see `quorate action current`".to_owned(),
+        Awaited::Outcome => return "see `quorate status`".to_owned(),
         Awaited::Reading if wrong.class != DiskClass::Unread => return "wait".to_owned(),
         Awaited::Reading | Awaited::Identity => return unidentified(wrong, rejoins, config),
         Awaited::Cluster if rejoins => format!(

@@ -1,4 +1,4 @@
-//! `incident evidence` and `incident close`. The evidence file is written and verified before the
+//! `incident show --evidence` and `incident close`. The evidence file is written and verified before the
 //! close is signed, because a recovery without evidence is not complete.
 
 use std::path::{Path, PathBuf};
@@ -30,13 +30,13 @@ use crate::output::{Paper, Tone, View};
 #[derive(Debug, Args)]
 pub(crate) struct FileArgs {
     /// The incident
-    incident: IncidentId,
-    /// The cluster; optional if there is only one
+    pub(super) incident: IncidentId,
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterId>,
+    pub(super) cluster: Option<ClusterId>,
     /// Path of the evidence file [default: evidence/CLUSTER/INCIDENT.json]
     #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
+    pub(super) out: Option<PathBuf>,
     /// Execution record copied from an agent's host, if no coordinator has it; repeatable
     #[arg(long = "record", value_name = "FILE")]
     records: Vec<PathBuf>,
@@ -143,7 +143,7 @@ fn written(checked: &Checked, path: &Path, leaf_index: Option<u64>) -> EvidenceF
     }
 }
 
-/// Runs `incident evidence`.
+/// Runs `incident show --evidence`.
 pub(super) async fn evidence(args: &FileArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     // A signer is needed only to sign off a missing record.

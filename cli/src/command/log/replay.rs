@@ -1,6 +1,7 @@
-//! `log replay`: rebuilds the state from an export and compares its hash with an independent one.
+//! `log verify --replay`: rebuilds the state from an export and compares its hash with an independent one.
 
-use std::path::PathBuf;
+use std::io::Read;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::export::Root;
@@ -13,22 +14,20 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, Tone, View};
 
-/// Arguments of `log replay`.
+/// The options of a replay.
 #[derive(Debug, Args)]
 pub(crate) struct ReplayArgs {
-    /// An export of the log
-    file: PathBuf,
-    /// The charter you trust
-    #[arg(long, value_name = "FILE")]
-    charter: Option<PathBuf>,
+    /// Rebuild the state from an export, and compare its hash with the coordinators'
+    #[arg(long, requires = "file", conflicts_with = "log", help_heading = "Replay")]
+    pub(super) replay: bool,
     /// Compare with this hash instead of each coordinator's
-    #[arg(long, value_name = "DIGEST")]
+    #[arg(long, value_name = "DIGEST", requires = "replay", help_heading = "Replay")]
     against: Option<Digest>,
     /// Rebuild the state without comparing it
-    #[arg(long, conflicts_with = "against")]
+    #[arg(long, requires = "replay", conflicts_with = "against", help_heading = "Replay")]
     offline: bool,
     /// Also write the result as JSON to this file, which must not exist
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", requires = "replay", help_heading = "Replay")]
     evidence: Option<PathBuf>,
 }
 
@@ -82,12 +81,13 @@ impl View for ReplayView {
     }
 }
 
-pub(super) async fn run(args: &ReplayArgs, env: &Env) -> CommandResult {
-    let root = match super::pinned(args.charter.as_ref(), env)? {
-        Some(path) => Root::Pinned(files::read_charter(&path)?.id()),
-        None => Root::OwnCharter,
-    };
-    let replayed = audit::replay(audit::open(&args.file)?, &args.file, root, |_, _| {})?;
+pub(super) async fn run(
+    args: &ReplayArgs,
+    (export, path): (impl Read, &Path),
+    root: Root,
+    env: &Env,
+) -> CommandResult {
+    let replayed = audit::replay(export, path, root, |_, _| {})?;
     let (history, ledger_hash) = (&replayed.export.history, replayed.ledger_hash.to_string());
     let size = history.size().get();
     let compare = |with: String, log_size: u64, hash: String| {

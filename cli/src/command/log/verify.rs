@@ -1,23 +1,25 @@
-//! `log verify`: verifies the coordinators' log, or offline an export, a certificate or an evidence file.
+//! `log verify`: verifies the coordinators' log, or offline an export, a backup, a certificate or an evidence file.
 
 mod evidence;
 
 use std::collections::BTreeMap;
-use std::io::Read;
+use std::io::{Cursor, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::charter::Charter;
-use quorate_attest::export::{Root, VerifiedExport};
+use quorate_attest::export::{self, Root, VerifiedExport};
 use quorate_attest::id::CharterId;
 use quorate_attest::leaf::{Leaf, LeafKind};
 use quorate_attest::run::values_of;
-use quorate_ops::audit;
 use quorate_ops::evidence::file::{FILE_BYTES_MAX, File};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::read_charter;
+use quorate_ops::{audit, backup};
 use serde::Serialize;
 
+use super::replay::{self, ReplayArgs};
+use crate::command::backup::{BackupView, progress};
 use crate::env::Env;
 use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
@@ -25,19 +27,31 @@ use crate::view::act_words;
 
 /// The start of a tlog-proof file.
 const PROOF_HEADER: &[u8] = b"c2sp.org/tlog-proof@v1\n";
+/// The advice for a file of no known kind.
+const KNOWN_FILES: &str =
+    "name an export, a backup, a certificate or an evidence file, decompressed and decrypted";
 
 /// Arguments of `log verify`.
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// An export (`quorate log export`), a certificate (a tlog-proof file), or an evidence file
-    /// [default: the log that the coordinators serve]
+    /// An export (`quorate log export`), a backup, a certificate (a tlog-proof file), or an evidence file; - is
+    /// standard input [default: the log that the coordinators serve]
     file: Option<PathBuf>,
-    /// The charter you trust; without it, an export is checked only for internal consistency
+    /// The charter you trust [default: the context's]; without one, an export or a backup is checked only for
+    /// internal consistency
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
     /// Take later charters from this export; for an evidence file, also check omissions and its close
     #[arg(long, value_name = "EXPORT", requires = "file")]
     log: Option<PathBuf>,
+    #[command(flatten)]
+    replay: ReplayArgs,
+}
+
+impl VerifyArgs {
+    pub(in crate::command) const fn replays(&self) -> bool {
+        self.replay.replay
+    }
 }
 
 /// Whether the user supplied the root of trust.
@@ -163,7 +177,7 @@ impl View for CertificateView {
 /// Verifies the named file or the served log. A fault is reported with exit code 3.
 pub(super) async fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
     match &args.file {
-        Some(path) => saved(path, args, env),
+        Some(path) => Box::pin(saved(path, args, env)).await,
         None => Box::pin(served(args, env)).await,
     }
 }
@@ -192,15 +206,19 @@ async fn served(args: &VerifyArgs, env: &Env) -> CommandResult {
     env.succeed(&LogView { newest, ..log_view(&verified, root, &counts) })
 }
 
-fn saved(path: &Path, args: &VerifyArgs, env: &Env) -> CommandResult {
+async fn saved(path: &Path, args: &VerifyArgs, env: &Env) -> CommandResult {
     let charter = match super::pinned(args.charter.as_ref(), env)? {
         Some(path) => Some(read_charter(&path)?),
         None => None,
     };
     let mut file = audit::open(path)?;
-    let mut begin = vec![0; PROOF_HEADER.len()];
-    let read = fill(&mut file, &mut begin).map_err(|error| Failure::file(path, error))?;
-    begin.truncate(read);
+    let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
+    if args.replays() {
+        return replay::run(&args.replay, (file, path), root, env).await;
+    }
+    let mut begin = Vec::new();
+    let read = file.by_ref().take(PROOF_HEADER.len() as u64).read_to_end(&mut begin);
+    read.map_err(|error| Failure::file(path, error))?;
     if begin == PROOF_HEADER {
         let charter = charter.ok_or_else(|| {
             Failure::usage(
@@ -225,23 +243,22 @@ fn saved(path: &Path, args: &VerifyArgs, env: &Env) -> CommandResult {
     if args.log.is_some() {
         return Err(Failure::usage("--log applies only to certificates and evidence files"));
     }
-    let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
+    if backup::begins(&begin) {
+        let whole = Box::new(Cursor::new(begin).chain(file));
+        let summary = backup::verify(whole, path, charter.as_ref(), &mut progress(env.printer))?;
+        return env.succeed(&BackupView::of(path, summary));
+    }
     let mut counts = Counts::default();
     let verified =
-        audit::verify_export(file, &begin, path, root, |_, leaf| counts.note(leaf.kind()))?;
-    env.succeed(&log_view(&verified, root, &counts))
-}
-
-/// Reads until the buffer is full or the file ends.
-fn fill(file: &mut impl Read, buffer: &mut [u8]) -> std::io::Result<usize> {
-    let mut at = 0;
-    while let Some(rest) = buffer.get_mut(at..).filter(|rest| !rest.is_empty()) {
-        match file.read(rest)? {
-            0 => break,
-            read => at += read,
+        audit::verify_export(file, &begin, path, root, |_, leaf| counts.note(leaf.kind()));
+    let verified = verified.map_err(|failure| {
+        if begin.starts_with(export::HEADER.as_bytes()) {
+            failure
+        } else {
+            failure.help(KNOWN_FILES)
         }
-    }
-    Ok(at)
+    })?;
+    env.succeed(&log_view(&verified, root, &counts))
 }
 
 /// The numbers of leaves in an export, by kind.

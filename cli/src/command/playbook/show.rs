@@ -1,4 +1,4 @@
-//! `quorate playbook show`: prints a whole playbook for reading.
+//! `playbook check --details`: prints a whole playbook for reading.
 
 use std::path::Path;
 

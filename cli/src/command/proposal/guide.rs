@@ -28,10 +28,10 @@ use crate::output::time::parse_span;
 /// Options of a command that leads through one decision.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Guiding {
-    /// The key to approve with [default: key.pem of the identity]
+    /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// Show what would be proposed, without changing anything
+    /// Show what would happen, without changing anything
     #[arg(long)]
     pub dry_run: bool,
     #[command(flatten)]

@@ -170,7 +170,7 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
 pub(super) fn of_decision(decision: &Decision, now: u64) -> Vec<Stage> {
     let name = format!("decision {}/{}", decision.cluster, decision.number);
     let head = format!("{name}  {}", decision_outcome(decision));
-    let current = shell::quorate("action current").option("--cluster", &decision.cluster);
+    let current = shell::quorate("status").option("--cluster", &decision.cluster);
     let hint = |what: &str| Stage::line(format!("    `{current}` shows {what}"));
     let left = |time| ms(time).and_then(|time| time.checked_sub(now)).map(span);
     let state = decision.state();
@@ -334,7 +334,7 @@ mod tests {
             ("the claim of n1", &[16]),
             ("claimed", &[18]),
             ("n1: working", &[18]),
-            ("quorate action current", &[26]),
+            ("quorate status --cluster", &[26]),
             ("n1: copied", &[35, 45]),
             ("n1: verifying", &[50]),
         ] {

@@ -28,13 +28,14 @@ impl Scenario<'_> {
             votes[0].height
         );
         self.narrator.say("lie", &text)?;
-        let (target, file) = (format!("member:{member}"), format!("{member}-votes.json"));
+        let file = format!("{member}-votes.json");
         quorate_ops::files::create(
             &self.cluster.root.join(&file),
             json!(votes).to_string().as_bytes(),
         )?;
         let identity = format!("agent-{SURVIVOR}");
-        self.propose(&["evidence", "submit", &target, &file, "--identity", &identity]).await
+        self.propose(&["ban", member, "--evidence", &file, "--no-wait", "--identity", &identity])
+            .await
     }
 
     pub(super) async fn ban(&self, member: &str) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! `backup create` and `backup verify`.
+//! `backup create` and `log verify` of a backup.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -51,7 +51,7 @@ pub(super) fn unusable() -> Vec<(Vec<u8>, &'static str)> {
 
 fn verify(backup: &Path, charter: &str) -> Output {
     let backup = backup.display().to_string();
-    binary::run(&["backup", "verify", &backup, "--charter", charter, "-o", "json"], None)
+    binary::run(&["log", "verify", &backup, "--charter", charter, "-o", "json"], None)
 }
 
 #[test]
@@ -67,6 +67,9 @@ fn a_truncated_changed_or_foreign_backup_does_not_verify() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     for (bytes, message) in unusable() {
         fs::write(&file, bytes).expect("the backup");
+        // `log verify` takes other files too, and names them all.
+        let message =
+            if message == "not a Quorate backup" { "an export, a backup" } else { message };
         assert_fails(&verify(file.path(), &fixture("charter.leaf")), 3, message);
     }
     let output =
@@ -83,7 +86,7 @@ async fn a_backup_holds_the_coordinators_state_and_a_key_only_on_request() {
     let status = deployment.operator("o1").client.status_of(1, true).await.expect("a status");
     assert_eq!(created["ledgerHash"], status.ledger_hash);
     assert_eq!((&created["records"], &created["missingRecords"]), (&1.into(), &0.into()));
-    assert_eq!(json(&deployment, &["backup", "verify", &file]), created);
+    assert_eq!(json(&deployment, &["log", "verify", &file]), created);
     assert_eq!(fs::metadata(&file).expect("the file").permissions().mode() & 0o777, 0o600);
     assert_fails(&deployment.quorate("o1", &["backup", "create", &file]), 1, "FILE_EXISTS");
 

@@ -1,4 +1,4 @@
-//! `restore`, and the recovery that follows it.
+//! `recover collect --backup`, and the recovery that follows it.
 
 use std::fs;
 use std::path::Path;
@@ -86,7 +86,9 @@ async fn the_how_to_restores_after_every_coordinators_host_is_lost() {
 /// Restores `backup` on a host whose files are all in the folder `host`.
 fn restore(backup: &str, charter: &str, host: &Path) -> Command {
     let mut command = isolated(binary::quorate());
-    command.args(["restore", backup, "--charter", charter]).env("QUORATE_CONFIG", "/dev/null");
+    command
+        .args(["recover", "collect", "--backup", backup, "--charter", charter])
+        .env("QUORATE_CONFIG", "/dev/null");
     command.arg("--config").arg(host.join("coordinator/coordinator.toml"));
     command.arg("--out").arg(host.join("collection")).env_remove("QUORATE_CONTEXT");
     command
@@ -108,7 +110,10 @@ fn an_unusable_backup_is_refused_before_anything_is_written() {
     let (backup, foreign) = (fixture("quorate.backup"), fixture("../released/charter.leaf"));
     assert_fails(&run(restore(&backup, &foreign, host.path())), 3, "another deployment");
     let config = host.path().join("coordinator.toml").display().to_string();
-    let unpinned = binary::run(&["restore", &backup, "--config", &config, "--out", &config], None);
+    let unpinned = binary::run(
+        &["recover", "collect", "--backup", &backup, "--config", &config, "--out", &config],
+        None,
+    );
     assert_fails(&unpinned, 2, "--charter");
     assert_eq!(fs::read_dir(&host).expect("the host").count(), 0);
 }
@@ -119,7 +124,18 @@ async fn a_restore_never_replaces_a_store_or_joins_two_deployments() {
     let (config, out) =
         (path(&deployment, "coordinator-1/coordinator.toml"), path(&deployment, "out"));
     let (backup, charter) = (fixture("quorate.backup"), fixture("charter.leaf"));
-    let arguments = ["restore", &backup, "--config", &config, "--charter", &charter, "--out", &out];
+    let arguments = [
+        "recover",
+        "collect",
+        "--backup",
+        &backup,
+        "--config",
+        &config,
+        "--charter",
+        &charter,
+        "--out",
+        &out,
+    ];
     assert_fails(&binary::run(&arguments, None), 7, "holds a store");
     let data = deployment.coordinators[&1].folder.join("data");
     fs::remove_dir_all(&data).expect("the store");
@@ -206,7 +222,7 @@ async fn the_evidence_of_a_ban_is_backed_up_and_restored() {
     deployment.start().await;
     let (proof, backup) = (path(&deployment, "proof"), path(&deployment, "ban.backup"));
     fs::write(&proof, b"two votes \xff").expect("the evidence");
-    json(&deployment, &["evidence", "submit", "member:n4", &proof]);
+    json(&deployment, &["ban", "n4", "--evidence", &proof, "--no-wait"]);
     deployment.certified(2).await;
     json(&deployment, &["backup", "create", &backup]);
 
@@ -216,7 +232,16 @@ async fn the_evidence_of_a_ban_is_backed_up_and_restored() {
     let config = path(&deployment, "coordinator-1/coordinator.toml");
     json(
         &deployment,
-        &["restore", &backup, "--config", &config, "--out", &path(&deployment, "out")],
+        &[
+            "recover",
+            "collect",
+            "--backup",
+            &backup,
+            "--config",
+            &config,
+            "--out",
+            &path(&deployment, "out"),
+        ],
     );
     let evidence = fs::read(&proof).expect("the evidence");
     let restored = records::evidence_path(&data, &Digest::of(&evidence));

@@ -32,7 +32,7 @@ decide() {
 restore() {
   for pid in c?.pid; do kill -9 $(cat $pid); wait $(cat $pid) || true; rm $pid; done
   rm -rf prod/coordinator-?/data
-  quorate restore early.backup --config prod/coordinator-1/coordinator.toml --out $1.collection
+  quorate recover collect --backup early.backup --config prod/coordinator-1/coordinator.toml --out $1.collection
   quorate recover plan $1.collection --out $1.plan $2
   for who in ana ben; do quorate recover sign $1.plan --context $who $CONFIRM $3; done
   quorate recover apply $1.plan --config prod/coordinator-1/coordinator.toml
@@ -94,7 +94,7 @@ for key in before rejoined unsettled settled; do
   etcdctl --endpoints 127.0.0.1:$((MEMBERS + 2)) get $key | grep "value of $key"
 done
 quorate log export > log.txt
-quorate log replay log.txt --charter prod/charter.leaf
+quorate log verify log.txt --replay --charter prod/charter.leaf
 "#;
 
 #[test]

@@ -82,7 +82,7 @@ done
 members=$(cat host[456]/agent/data/member.pid)
 stop host4/coordinator host5/coordinator host6/coordinator
 rm -r host[456]/coordinator/data
-quorate restore old.backup "$(on host4)" --out backup.collection
+quorate recover collect --backup old.backup "$(on host4)" --out backup.collection
 rm recovery.plan
 quorate recover plan backup.collection --no-declaration --reason restored --out recovery.plan | tee plan.out
 planned 'new origin [^ ]*/3-'

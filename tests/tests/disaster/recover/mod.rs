@@ -100,7 +100,9 @@ impl Console {
     fn audit(&self) {
         quorate_tests::wait::wait_until("an equal replay", quorate_tests::scenario::WITHIN, || {
             self.save("log export", "now.export");
-            self.run_as(0, "log replay @now.export --charter @charter.leaf").status.success()
+            self.run_as(0, "log verify @now.export --replay --charter @charter.leaf")
+                .status
+                .success()
         });
         assert_eq!(self.json("log verify @now.export --charter @charter.leaf")["trust"], "pinned");
     }

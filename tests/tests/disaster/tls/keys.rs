@@ -108,7 +108,7 @@ async fn a_key_in_ssh_agent_signs_once_and_a_refusal_releases_nothing() {
     );
     let import = |source: &str, out: &str| {
         let name = format!("{}/operator/o1", deployment.network);
-        quorate(&deployment, &format!("key import {source} --name {name} --out {out}"))
+        quorate(&deployment, &format!("key generate --ssh-key {source} --name {name} --out {out}"))
     };
     assert_refused(&import("id", "key.pem"), 1, "is a private key");
     assert_refused(&import("ec.pub", "key.pem"), 1, "not an ssh-ed25519 key");

@@ -12,6 +12,6 @@ has 'ban-peer member:n4'
 for n in 1 2 3 5; do eventually blocks_n4 "$n"; done
 more_blocks 1 3
 eventually holds '.readings[0].members[] | select(.member == "n4") | .participating == false' status
-quorate evidence get 1 > evidence.json
+quorate decision show 1 --evidence > evidence.json
 jq -e '.type == "tendermint/DuplicateVoteEvidence"' evidence.json
 decisions 1

@@ -12,7 +12,7 @@ says 'power_after.{1,30}6000' quorate proposal list -o json
 
 # An operator's submission of the whole block fares no better, even if that is too large to store.
 rpc 1 "block?height=$BLOCK" | jq '.result.block.data.txs = [range(20000) | "YT1i"]' > block.json
-says proposal quorate evidence submit member:n4 block.json
+says proposal quorate ban n4 --evidence block.json --again --no-wait
 last_id
 eventually says 'quorum-floor|for the same offence' quorate proposal show "$ID"
 

@@ -27,7 +27,7 @@ eventually voters 1 2 3
 eventually quorate backup create log.backup --config prod/coordinator-1/coordinator.toml
 stop prod/coordinator-{1,2,3}
 rm -r prod/coordinator-?/data
-quorate restore log.backup --config prod/coordinator-1/coordinator.toml --out collection
+quorate recover collect --backup log.backup --config prod/coordinator-1/coordinator.toml --out collection
 quorate recover plan collection --no-declaration --reason restored --out recovery.plan
 for who in ana ben; do confirmed quorate recover sign recovery.plan --context "$who"; done
 quorate recover apply recovery.plan --config prod/coordinator-1/coordinator.toml

@@ -117,7 +117,8 @@ fn the_plan_of_a_restore_is_refused_if_it_leaves_two_primaries() {
 
     (1..=3).for_each(|id| site.guarded.deployment.kill_coordinator(id));
     std::fs::remove_dir_all(folder.join("data")).expect("a store");
-    let restore = format!("restore {early}.backup {config} --out {early}.collection");
+    let restore =
+        format!("recover collect --backup {early}.backup {config} --out {early}.collection");
     let (is_done, said) = site.quorate(&restore);
     assert!(is_done, "{said}");
     let plan = |options: &str| {

@@ -116,7 +116,7 @@ async fn posts_get_the_status_codes_that_alertmanager_needs() {
     let id = drafts(&deployment)[0]["id"].clone();
     let refused = paste(&deployment, "o1", &format!("quorate draft approve {id}"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("--playbook FILE"), "{refused:?}");
-    run(&deployment, "o1", &format!("quorate draft show {id} && quorate draft dismiss {id}"));
+    run(&deployment, "o1", &format!("quorate draft list {id} && quorate draft dismiss {id}"));
     post(&deployment, 2, &good).await;
     assert!(drafts(&deployment).is_empty(), "it stays dismissed");
 

@@ -68,7 +68,10 @@ async fn every_service_gets_its_format_while_another_sink_hangs() {
     let labels = json!({"alertname": "Down", "quorate_target": "n2"});
     assert_eq!(post(&deployment, 1, &alert("firing", &labels, STARTS, MARKUP)).await.0, 200);
     let event = fake.event("quorate.draft.opened").await;
-    assert_signed(&fake.received("/hook")[0], &run(&deployment, "o1", "quorate notify key"));
+    assert_signed(
+        &fake.received("/hook")[0],
+        &run(&deployment, "o1", "quorate key show --webhook"),
+    );
     assert_eq!(event["source"], deployment.charter.statement.origin.to_string());
 
     let slack = fake.first("/slack/s3cret", |it| it.status == 200).await;
@@ -99,7 +102,14 @@ async fn every_service_gets_its_format_while_another_sink_hangs() {
     assert!(fake.received("/failures").is_empty());
     assert!(run(&deployment, "o1", "quorate notify list --undelivered").contains("dead: pending"));
 
-    run(&deployment, "o1", "quorate notify sinks && quorate notify test chat");
+    let report = deployment.quorate("o1", &["doctor", "-o", "json"]).stdout;
+    let report: Value = serde_json::from_slice(&report).expect("JSON");
+    let agree = |it: &Value| it["check"] == "sinks" && it["result"] == "passed";
+    assert!(report["findings"].as_array().expect("findings").iter().any(agree), "{report}");
+    assert_eq!(report["sinks"].as_array().map(Vec::len), Some(3), "{report}");
+    assert!(report["sinks"][2]["sinks"].to_string().contains("chat"), "{report}");
+    assert!(!report.to_string().contains("s3cret"), "{report}");
+    run(&deployment, "o1", "quorate notify test chat");
     assert_eq!(
         fake.received("/slack/s3cret").iter().filter(|it| it.text.contains("test by")).count(),
         3
@@ -140,7 +150,7 @@ async fn the_reference_library_verifies_a_webhook_and_refuses_a_changed_one() {
     deployment.certified(1).await;
     run(&deployment, "o1", "quorate notify test --coordinator 1");
     let request = fake.first("/hook", |_| true).await;
-    assert_signed(&request, &run(&deployment, "o1", "quorate notify key"));
+    assert_signed(&request, &run(&deployment, "o1", "quorate key show --webhook"));
 
     let names = ["webhook-id", "webhook-timestamp", "webhook-signature"];
     let headers = names.map(|name| (name, request.headers[name].to_str().expect("text")));
@@ -224,7 +234,7 @@ async fn killing_the_leader_loses_no_notification() {
     fake.answer("/hook", &[200]);
 
     let again = fake.first("/hook", |it| it.status == 200 && it.text == in_flight.text).await;
-    assert_signed(&again, &run(&deployment, "o1", "quorate notify key 2> /dev/null"));
+    assert_signed(&again, &run(&deployment, "o1", "quorate key show --webhook 2> /dev/null"));
     fake.event("quorate.draft.closed").await;
     fake.first("/hook", |it| it.status == 200 && it.text.contains("member:n3")).await;
     let closed = fake.first("/hook", |it| it.json["type"] == "quorate.draft.closed").await;

@@ -78,8 +78,8 @@ fn submit(deployment: &Deployment, evidence: &str) -> String {
     fs::write(&file, evidence).expect("the evidence");
     let file = file.display().to_string();
     // With a coordinator lost, a busy host can need several elections.
-    let printed = deployment
-        .stdout("o1", &["evidence", "submit", "member:n4", &file, "--timeout=60s", "-o", "json"]);
+    let ban = ["ban", "n4", "--evidence", &file, "--again", "--no-wait", "--timeout=60s", "-ojson"];
+    let printed = deployment.stdout("o1", &ban);
     let answer: serde_json::Value = serde_json::from_slice(&printed).expect("JSON");
     assert_eq!(answer["digest"], Digest::of(evidence.as_bytes()).to_string());
     answer["proposal"]["id"].as_str().expect("a proposal").to_owned()
@@ -124,7 +124,7 @@ async fn evidence_bans_once_with_an_agent_lost_and_is_served_by_a_coordinator_th
         operator.client.call(Route::Only(absent), "", request.clone(), get).await.ok()
     });
     assert_eq!(served.await.evidence, b"signed: a, b");
-    assert_eq!(deployment.stdout("o1", &["evidence", "get", "1"]), b"signed: a, b");
+    assert_eq!(deployment.stdout("o1", &["decision", "show", "1", "--evidence"]), b"signed: a, b");
     assert_eq!(WholeLog::read(&operator).await.decisions().len(), 1);
 }
 
@@ -147,7 +147,7 @@ async fn neither_the_target_nor_invalid_evidence_holds_up_an_agents_submission()
     assert!(!submit("n2", "signed: a, b").await.expect("another proposal").existed);
     let operator = deployment.operator("o1");
     operator.ends(&deployment.cluster, 1, DecisionState::Effective, WITHIN).await;
-    assert_eq!(deployment.stdout("o1", &["evidence", "get", "1"]), b"signed: a, b");
+    assert_eq!(deployment.stdout("o1", &["decision", "show", "1", "--evidence"]), b"signed: a, b");
 }
 
 #[tokio::test(flavor = "multi_thread")]

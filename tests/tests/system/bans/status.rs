@@ -71,9 +71,6 @@ async fn status_shows_a_ban_with_its_end_until_it_is_lifted() {
     let ban = &json["readings"][0]["bans"][0];
     assert!(ban["target"] == "peer:x" && ban["until"].is_string(), "{json}");
     assert!(json.get("restrictions").is_none(), "released programs know only its two states");
-    let current = deployment.stdout("o1", &["action", "current", "-o", "table"]);
-    let current = String::from_utf8_lossy(&current);
-    assert!(!current.contains(NOTHING) && current.contains("status` shows bans"), "{current}");
 
     execute(&deployment, 2, &["unban-peer", "peer:x"]).await;
     until_status_has(&deployment, NOTHING).await;

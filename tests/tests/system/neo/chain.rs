@@ -49,7 +49,7 @@ impl Chain {
 
     /// Submits two Commits of the offender, and returns the proposal's id.
     pub(super) fn submit_evidence(&self) -> String {
-        self.propose(&["evidence", "submit", "member:n4", self.write_evidence()])
+        self.propose(&["ban", "n4", "--evidence", self.write_evidence(), "--again", "--no-wait"])
     }
 
     /// Writes two Commits of the offender, and returns the file's name.

@@ -104,7 +104,7 @@ async fn a_raft_log_that_spans_three_upgrades_gives_the_same_leaves() {
     let hash = ledger_hash(&copy.path("replay.json"));
     assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()).as_ref(), Some(&hash));
     let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
-    let replay = ["log", "replay", &export, "--charter", &charter, "--against", &hash];
+    let replay = ["log", "verify", &export, "--replay", "--charter", &charter, "--against", &hash];
     drop(quorate_tests::binary::stdout_of(&replay, None));
 }
 
@@ -143,7 +143,16 @@ fn the_export_replays_to_the_same_hash() {
     let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
     copy.stdout(
         "ana",
-        &["log", "replay", &export, "--charter", &charter, "--against", &released_hash()],
+        &[
+            "log",
+            "verify",
+            &export,
+            "--replay",
+            "--charter",
+            &charter,
+            "--against",
+            &released_hash(),
+        ],
     );
 }
 

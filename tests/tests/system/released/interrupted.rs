@@ -32,7 +32,10 @@ async fn assert_opens_whole(name: &str, rules: Version) {
     }
     let (export, first) = (copy.file("log.export"), copy.file("charter.leaf"));
     copy.stdout("ana", &["log", "verify", &export, "--charter", &first]);
-    copy.stdout("ana", &["log", "replay", &export, "--charter", &first, "--against", &hash]);
+    copy.stdout(
+        "ana",
+        &["log", "verify", &export, "--replay", "--charter", &first, "--against", &hash],
+    );
 
     // All three banned. n1 also quiesced, and n2 isolated its member.
     for (line, done) in charter.agent.iter().zip([2, 2, 1]) {

@@ -161,7 +161,7 @@ impl Site {
         let export = self.copy.path("now.export");
         self.until("a replay equal to every coordinator's ledger", || {
             fs::write(&export, self.copy.run("ana", &["log", "export"]).stdout).expect("a file");
-            self.run("ana", "log replay @now.export").0
+            self.run("ana", "log verify @now.export --replay").0
         })
         .await;
         let proof = self.copy.stdout("ana", &["decision", "certificate", &number]);

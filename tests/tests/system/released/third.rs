@@ -23,7 +23,7 @@ fn its_false_alarm_and_declaration_without_a_wait_replay_to_the_same_hash() {
     }
     let hash = ledger_hash(&frozen("no-wait-1/replay.json"));
     drop(binary::stdout_of(
-        &["log", "replay", &export, "--charter", &charter, "--against", &hash],
+        &["log", "verify", &export, "--replay", "--charter", &charter, "--against", &hash],
         None,
     ));
 }

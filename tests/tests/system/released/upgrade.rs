@@ -119,7 +119,7 @@ async fn the_restore_of_an_old_backup_raises_the_rules() {
     }
     site.json(
         "ana",
-        &format!("restore @old.backup {config} --charter @charter.leaf --out @collection"),
+        &format!("recover collect --backup @old.backup {config} --charter @charter.leaf --out @collection"),
     );
     recover(site, 1, &["n1", "n2", "n3"]).await;
 }

@@ -25,7 +25,7 @@ async fn the_store_opens_and_the_export_replays_to_the_same_hash() {
     assert_eq!(machine.snapshot()[0], 2);
 
     let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
-    let replay = ["log", "replay", &export, "--charter", &charter, "--against", &hash];
+    let replay = ["log", "verify", &export, "--replay", "--charter", &charter, "--against", &hash];
     drop(quorate_tests::binary::stdout_of(&replay, None));
 }
 

@@ -1,4 +1,4 @@
-//! Brings the coordinators back: `recover`, `restore`, the settlement, and permits for shared hosts.
+//! Brings the coordinators back: `recover`, also from a backup, the settlement, and permits for shared hosts.
 
 use super::super::event::Event;
 use super::super::page::Page;
@@ -12,6 +12,9 @@ use crate::{Daemon, Host, OPERATORS};
 
 const REMOVE_OLD_FILES: &str = "rm -f ./*.collection ./*.plan";
 
+/// The command that begins a recovery from a backup.
+const RESTORE: &str = "recover collect --backup";
+
 impl Operator<'_, '_> {
     /// Follows the help of a refused `status`. `named` is the command of the cluster's verdict.
     pub(super) fn recover_coordinators(
@@ -20,12 +23,14 @@ impl Operator<'_, '_> {
         named: Option<&str>,
     ) -> Checked<bool> {
         // A restore is offered only if no coordinator answers.
-        if let Some(restore) = printed::find(help, "restore")
+        if let Some(restore) = printed::find(help, RESTORE)
             && self.restore_coordinator(restore)?
         {
             return Ok(true);
         }
-        let Some(collect) = printed::find(help, "recover collect") else { return Ok(false) };
+        let collects = |it: &&str| printed::is(it, "recover collect") && !printed::is(it, RESTORE);
+        let collect = printed::commands(help).filter(collects).max_by_key(|it| it.len());
+        let Some(collect) = collect else { return Ok(false) };
         let Some(host) = self.answering_coordinator() else { return Ok(false) };
         // The help is for the case that most are lost, and the plan attests that they are off.
         let others = self.other_coordinators(host);

@@ -246,7 +246,7 @@ impl Host<'_> {
         }
         if state.in_slot().is_some() {
             return Err(refused(format!("an action is under way in {cluster}"))
-                .help("repeat this command once `quorate action current` shows none"));
+                .help("repeat this command once `quorate status` shows none"));
         }
         // The gate may also be refusing an old or emptied disk.
         self.participates(None, report_limit(self.config))

@@ -144,7 +144,7 @@ impl Guide<'_> {
         let mut lead = "This command needs the mailbox of each surviving coordinator.\n".to_owned();
         if running.is_empty() {
             summary += "\nIf a surviving host is still starting, run this again. If every coordinator's \
-                 store is lost, begin with `quorate restore BACKUP`.";
+                 store is lost, begin with `quorate recover collect --backup FILE`.";
         } else {
             lead = format!("Still running: {}.\n{lead}", running.join(", "));
         }

@@ -10,7 +10,7 @@ power_off host1 host3
 stop host2/coordinator
 rm -r host1 host3 host2/coordinator/data
 
-quorate restore monday.backup "$(on host2)" --out collection
+quorate recover collect --backup monday.backup "$(on host2)" --out collection
 plan_and_sign collection
 planned "override of survivor-known: .* hosts stay off until the cluster serves and are then erased"
 planned 'would wait for rule pause'

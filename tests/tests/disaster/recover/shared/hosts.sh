@@ -133,5 +133,5 @@ planned() { says "$1" cat plan.out; }
 audit() {
     quorate log export > log.txt
     quorate log verify log.txt --charter prod/charter.leaf
-    quorate log replay log.txt
+    quorate log verify log.txt --replay
 }

@@ -1,45 +1,17 @@
-//! `quorate restore`: starts a recovery from a backup, on a host that has no store.
+//! `recover collect --backup`: starts a recovery from a backup, on a host that has no store.
 
 use std::path::PathBuf;
 
-use clap::Args;
 use quorate_ops::backup::{self, Restore};
-use quorate_ops::files::COORDINATOR_CONFIG;
 use quorate_platform::file;
 use quorate_proto::shell;
 use serde::Serialize;
 
-use super::backup::{BackupView, pinned, progress};
+use super::CollectArgs;
+use crate::command::backup::{BackupView, pinned, progress};
 use crate::env::Env;
 use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
-
-/// Arguments of `restore`.
-#[derive(Debug, Args)]
-#[command(after_help = "\
-Examples:
-  quorate restore monday.backup --out host1.collection
-  quorate restore monday.backup --config new/coordinator.toml --charter charter.leaf --out host1.collection
-
-Use it only if every coordinator's store is lost, and power off the old coordinators' hosts
-first. It takes the place of `recover collect`; `recover plan`, `sign` and `apply` follow.
-Everything decided after the backup is lost. The command is safe to repeat.")]
-pub(crate) struct RestoreArgs {
-    /// A file from `quorate backup create`
-    file: PathBuf,
-    /// The coordinator's configuration; if it is missing, the backup's is written there
-    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
-    config: PathBuf,
-    /// The charter you trust, besides the coordinator's own [default: the context's]
-    #[arg(long, value_name = "FILE")]
-    charter: Option<PathBuf>,
-    /// The configuration of an agent on this host, unless it is in the usual place
-    #[arg(long, value_name = "FILE")]
-    agent_config: Vec<PathBuf>,
-    /// Write the collection for `recover plan` to this file; it holds no secret
-    #[arg(long, value_name = "FILE")]
-    out: PathBuf,
-}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -66,9 +38,9 @@ impl View for RestoreView {
     }
 }
 
-pub(crate) fn run(args: RestoreArgs, env: &Env) -> CommandResult {
+pub(super) fn run(from: PathBuf, args: CollectArgs, env: &Env) -> CommandResult {
     let request = Restore {
-        backup: args.file,
+        backup: from,
         config: args.config,
         pinned: pinned(args.charter, env)?,
         agent_configs: args.agent_config,
