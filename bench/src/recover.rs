@@ -170,13 +170,17 @@ pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<R
         let restore = snapshot_restore::run(is_wanted, &binary, directory).await;
         (runs, others, (disk, restore), large_restore::run(sizes, &binary, directory).await)
     };
-    // Members run in process groups of their own: only dropping the runs ends them.
+    let (runs, others, (disk, restore), large) =
+        until_signal(Box::pin(async { Ok(runs.await) })).await?;
+    let report = Report::new(machine, etcd, options.clone(), runs, others, large);
+    Ok(report.with_disk(disk).with_restore(restore))
+}
+
+/// Drops `work` at SIGINT or SIGTERM. Members run in process groups of their own, so nothing else ends them.
+async fn until_signal<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        (runs, others, (disk, restore), large) = runs => {
-            let report = Report::new(machine, etcd, options.clone(), runs, others, large);
-            Ok(report.with_disk(disk).with_restore(restore))
-        }
+        done = work => done,
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
     }

@@ -6,14 +6,14 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use quorate_harness::process::cpu_time;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::scenario::{self, Plan, SETUP_TIMEOUT};
 use super::site::{Layout, MEMBERS, Site};
+use super::until_signal;
 use crate::etcd::Etcd;
 use crate::report::Machine;
 use crate::topology::Topology;
@@ -43,13 +43,7 @@ pub struct Report {
 /// A cluster does not start or stops serving, or a signal ends the benchmark.
 pub async fn run(binary: &Path, directory: &Path, lasts: Duration) -> Result<Report> {
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
-    // Members run in process groups of their own: only dropping the site ends them.
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        report = Box::pin(measure(&binary, directory, lasts)) => report,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-    }
+    until_signal(Box::pin(measure(&binary, directory, lasts))).await
 }
 
 async fn measure(binary: &Path, directory: &Path, lasts: Duration) -> Result<Report> {

@@ -9,7 +9,7 @@ mod galera;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use quorate_attest::export::{ExportVerifier, Root};
 use quorate_attest::leaf::Leaf;
@@ -17,10 +17,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use super::scenario::RECOVERY_TIMEOUT;
+use super::until_signal;
 use crate::report::Machine;
 use crate::world::now;
 
@@ -116,13 +116,7 @@ pub struct Report {
 /// A recovery fails, or a signal ends the benchmark.
 pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
-    // Members run in process groups of their own: only dropping a deployment ends them.
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        report = Box::pin(measure(options, &binary, directory)) => report,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-    }
+    until_signal(Box::pin(measure(options, &binary, directory))).await
 }
 
 async fn measure(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {

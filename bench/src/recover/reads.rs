@@ -13,17 +13,17 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::Args;
 use quorate_harness::board::Board;
 use quorate_harness::launcher::Launcher;
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 pub use self::doctor_cpu::DoctorCpu;
 use super::scenario::{self, Plan, SETUP_TIMEOUT};
 use super::site::{CLUSTER, Layout, MEMBERS, Site};
+use super::until_signal;
 use crate::figures::MedianRange;
 use crate::fill::{Replica, fill};
 use crate::growth::pace;
@@ -85,13 +85,7 @@ pub struct Report {
 /// A deployment does not start, a read has the wrong result, or a signal ends the benchmark.
 pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
-    // Members run in process groups of their own: only dropping the site ends them.
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        report = Box::pin(measure(options, &binary, directory)) => report,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-    }
+    until_signal(Box::pin(measure(options, &binary, directory))).await
 }
 
 async fn measure(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {

@@ -11,16 +11,16 @@ mod subject;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use clap::{Args, ValueEnum};
 use futures::future::{join_all, try_join_all};
 use serde::Serialize;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::busy::Busy;
 pub use self::busy::{Load, spin};
 use self::subject::{Fault, Subject};
+use super::until_signal;
 use crate::etcd::Etcd;
 use crate::report::Machine;
 use crate::topology::Topology;
@@ -106,13 +106,7 @@ pub struct Report {
 /// A deployment does not start, a recovery fails on the idle host, or a signal ends the benchmark.
 pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
-    // Members run in process groups of their own: only dropping the run ends them.
-    let mut terminate = signal(SignalKind::terminate())?;
-    tokio::select! {
-        report = Box::pin(measure(options, &binary, directory)) => report,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-    }
+    until_signal(Box::pin(measure(options, &binary, directory))).await
 }
 
 async fn measure(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
