@@ -1,5 +1,6 @@
 //! What the releases stored still opens, verifies and upgrades.
 
+mod export;
 mod files;
 mod interrupted;
 mod site;
