@@ -130,7 +130,7 @@ impl Mutation {
 }
 
 /// Preconditions that the server checks atomically with the request.
-#[derive(Debug, Clone, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Expect {
     /// Fail unless this charter epoch is in force
     #[arg(long, value_name = "EPOCH")]

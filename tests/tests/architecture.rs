@@ -124,7 +124,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("cli/src", "exit failpoint output view args env confirm service demo command"),
     (
         "cli/ops/src",
-        "failure names clock files tls session mailbox signing permit amendment audit evidence checklist \
+        "failure names clock files tls session mailbox signing amendment round permit audit evidence checklist \
          upgrade deployment background install door join description membership settle local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),

@@ -104,8 +104,7 @@ amend_first_charter() {
     local who leaf
     quorate charter show --file prod/charter.leaf --text | sed -E "${@/#/-e}" > charter.note
     for who in ana ben chen; do
-        quorate charter sign --key "prod/operators/$who/key.pem" charter.note > signed.note
-        mv signed.note charter.note
+        quorate sign charter.note --key "prod/operators/$who/key.pem"
     done
     for leaf in prod/charter.leaf prod/*/charter.leaf; do cp charter.note "$leaf"; done
 }
@@ -279,10 +278,10 @@ reports() { says "$1 [a-z]+/[a-z0-9]+ (- )?observer $2" quorate agent list "${@:
 
 # Succeeds if the running agent of this folder has verified a certified head that ends in a new amendment.
 follows_the_log() {
-    quorate charter next > same.charter
-    quorate charter sign same.charter --key "${2:-prod/operators/ana/key.pem}" > one.note
-    quorate charter sign one.note --key "${3:-prod/operators/ben/key.pem}" > two.note
-    eventually quorate charter amend --note two.note "--confirm=$NETWORK"
+    quorate charter show --next > same.charter
+    quorate sign same.charter --key "${2:-prod/operators/ana/key.pem}"
+    quorate sign same.charter --key "${3:-prod/operators/ben/key.pem}"
+    eventually quorate submit same.charter "--confirm=$NETWORK"
     eventually grep -aqF "$(grep '^previous ' same.charter)" "$1/data/gate.state"
 }
 

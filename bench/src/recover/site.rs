@@ -158,7 +158,8 @@ impl Site {
         for operator in OPERATORS {
             std::fs::write(self.root.join("charter.note"), &note)?;
             let key = format!("offline/operators/{operator}/key.pem");
-            note = self.succeed(None, &["charter", "sign", "--key", &key, "charter.note"]).await?;
+            note =
+                self.succeed(None, &["sign", "--out", "-", "--key", &key, "charter.note"]).await?;
         }
         let agents = MEMBERS.map(|member| format!("agent-{member}"));
         let coordinators = [1, 2, 3].map(|id| format!("coordinator-{id}"));

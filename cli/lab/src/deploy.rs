@@ -186,7 +186,7 @@ impl Site {
         )?;
         let sign = format!(
             "set -e; cd {DEPLOYMENT}; for key in operators/*/key.pem; do \
-             quorate charter sign --key $key /tmp/charter >/tmp/signed; mv /tmp/signed /tmp/charter; \
+             quorate sign /tmp/charter --key $key; \
              done; for leaf in charter.leaf */charter.leaf; do cat /tmp/charter >$leaf; done"
         );
         self.must(here, &sign).map(drop)

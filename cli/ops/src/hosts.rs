@@ -12,6 +12,7 @@ use quorate_proto::pb::v1::{HostReport, HostStatus};
 use serde::Serialize;
 
 use crate::failure::{Failure, LocalReason, chain};
+use crate::round::Source;
 use crate::session::Session;
 use crate::signing::Signer;
 use crate::{files, incarnation};
@@ -63,11 +64,10 @@ pub async fn coordinators(session: &Session) -> Result<Vec<Process>, Failure> {
 ///
 /// # Errors
 /// The agent does not answer, or refuses the permit.
-pub fn agent(data_dir: &Path, permit: Option<&Path>) -> Result<Process, Failure> {
-    let note = permit.map(files::read_note).transpose()?;
-    let note = note.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+pub fn agent(data_dir: &Path, permit: Option<&Source>) -> Result<Process, Failure> {
+    let note = permit.map(|it| it.text().to_owned());
     let report = ask_confirmations(data_dir, HostReport::default(), note).map_err(|why| {
-        let subject = permit.unwrap_or(data_dir).display();
+        let subject = permit.map_or(data_dir, |it| it.path.as_path()).display();
         Failure::local(LocalReason::GateClosed, format!("{subject}: {why}")).with("why", "hosts").help(
             "with the agent running, `quorate hosts status --config AGENT_TOML` prints the command \
              that signs a permit for it",
@@ -93,22 +93,22 @@ pub fn release(
 }
 
 /// An operator's key with its guard.
-pub struct PermitSigner<'a> {
+pub struct PermitSigner {
     /// The key.
-    pub signer: &'a Signer,
+    pub signer: Signer,
     /// Its guard, which knows the incarnations that the key has signed.
-    pub guard: &'a Guard,
+    pub guard: Guard,
     /// The exceptions that the operator has shown.
-    pub release: &'a Release,
+    pub release: Release,
 }
 
-impl PermitSigner<'_> {
+impl PermitSigner {
     /// Signs the permit for the process that follows `origin` and waits under `nonce`.
     ///
     /// # Errors
     /// This key signed a newer incarnation that may be running, or the guard is unusable.
     pub fn sign(&self, origin: Origin, nonce: Nonce) -> Result<Signed<HostPermit>, Failure> {
-        match self.guard.check_not_replaced(&origin, self.release) {
+        match self.guard.check_not_replaced(&origin, &self.release) {
             Err(GuardError::SignedOtherwise { before, .. }) => {
                 let new = before.lines().find_map(|line| line.strip_prefix("origin "));
                 let new = new.unwrap_or_default();

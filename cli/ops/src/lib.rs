@@ -5,7 +5,7 @@
 //! commands take a console.
 //!
 //! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`],
-//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`],
+//! [`session`], `mailbox`, [`signing`], [`amendment`], [`round`], [`permit`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`],
 //! [`background`], [`local`], [`join`], [`proposal`],
 //! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
 
@@ -35,6 +35,7 @@ pub mod mailbox;
 pub mod membership;
 pub mod permit;
 pub mod proposal;
+pub mod round;
 pub mod session;
 pub mod settle;
 pub mod signing;

@@ -1,16 +1,17 @@
 //! Emergency permits: operators let one member start without a fresh head. Works offline.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
-use quorate_attest::offline_start::{is_permit, permit_signers};
+use quorate_attest::offline_start::{StartRequest, is_permit, permit_signers};
 use quorate_attest::operator_statement::Override;
-use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement;
 use quorate_node::config::Config;
 use quorate_node::gate::GateState;
 use quorate_node::gate::grounds::PermitFiles;
@@ -21,8 +22,11 @@ use quorate_proto::error_code::ErrorCode;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 use crate::mailbox::{Gathered, gather};
+use crate::round::Round;
 use crate::session::{Options, Session};
 
+/// The start of a request in the form of one word.
+pub const REQUEST_PREFIX: &str = "start:";
 /// The time a waiting gate has to take a permit: two rounds with peers that do not answer.
 const TAKEN_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
@@ -45,10 +49,19 @@ fn history_in(path: &Path, charter: &Signed<Charter>) -> Result<History, Failure
         .ok_or_else(|| Failure::unverified(format!("{}: contains no usable log", path.display())))
 }
 
-/// Joins and verifies the operators' notes, and passes them to the gate that waits on this host.
-/// Returns the signers once the gate has taken the permit.
-pub fn apply(config: &Config, notes: &[PathBuf]) -> Result<BTreeSet<KeyName>, Failure> {
-    offer(config, join(notes)?)
+/// Returns `request` as one word, which an operator can copy from a member's log.
+pub fn request_word(request: &StartRequest) -> String {
+    let text = request.text();
+    format!("{REQUEST_PREFIX}{}", Vec::from_iter(text.lines().skip(1)).join(",").replace(' ', "="))
+}
+
+/// Parses what [`request_word`] wrote.
+pub fn parse_request(word: &str) -> Result<StartRequest, Failure> {
+    let lines = word.trim_start_matches(REQUEST_PREFIX).replace('=', " ").replace(',', "\n");
+    StartRequest::parse(&format!("{}\n{lines}\n", StartRequest::FIRST_LINE)).map_err(|why| {
+        Failure::usage(format!("the gate's request is damaged: {}", chain(&why)))
+            .help("copy the whole line that the gate has printed")
+    })
 }
 
 /// Returns the topic of the letters that hold permits for `member`.
@@ -56,7 +69,7 @@ pub fn topic(cluster: &ClusterId, member: &MemberId) -> String {
     format!("permit/{cluster}/{member}/")
 }
 
-/// Like [`apply`], with the newest permit that operators have left in the coordinators' mailboxes.
+/// Like [`offer`], with the newest permit that operators have left in the coordinators' mailboxes.
 pub async fn apply_shared(
     config: &Config,
     timeout: Duration,
@@ -77,18 +90,10 @@ pub async fn apply_shared(
     let gathered = gather(endpoints.into_keys(), read).await;
     let mut letters = Vec::from_iter(gathered.answers.values().flatten());
     letters.sort_by_key(|letter| crate::clock::timestamp_ms(letter.post_time.as_ref()));
-    let notes = letters.iter().rev().filter_map(|it| Signed::<Override>::parse(&it.body).ok());
-    let notes = Vec::from_iter(notes.filter(|note| {
-        is_permit(&note.statement)
-            && note
-                .verify_strict(Signatures::Verify, |it| charter.full_operator_of_line(it))
-                .is_ok()
-    }));
-    let newest = notes.first().map(|note| note.statement.clone());
-    let newest = newest.ok_or_else(|| not_found(&config.member, &charter, &gathered))?;
-    let lines = notes.into_iter().filter(|note| note.statement == newest).flat_map(|it| it.lines);
-    let lines = BTreeMap::from_iter(lines.map(|line| (line.name.clone(), line)));
-    offer(config, Signed::new(newest, lines.into_values().collect()))
+    let bodies = Vec::from_iter(letters.iter().map(|letter| letter.body.clone()));
+    let rounds = Round::<Override>::among(&bodies, Some(&charter));
+    let newest = rounds.iter().rfind(|round| is_permit(round.text()));
+    offer(config, newest.ok_or_else(|| not_found(&config.member, &charter, &gathered))?.signed())
 }
 
 /// Names those who must sign a permit.
@@ -114,14 +119,14 @@ fn not_found<T>(member: &MemberId, charter: &Charter, gathered: &Gathered<T>) ->
     let signers = signers_needed(charter);
     if !answers.is_empty() {
         return Failure::usage(message).help(format!(
-            "{signers} run `quorate permit sign` with --share; or name their notes' files"
+            "{signers} run the gate's `quorate sign` with --share; or name their notes' files"
         ));
     }
     let refusal = refusals.values().next().cloned();
     let mut failure = refusal.unwrap_or_else(|| Failure::known(ErrorCode::NoQuorum, ""));
     failure.message = message;
     failure.help(format!(
-        "{signers} save the output of `quorate permit sign`; copy those files here, and name them"
+        "{signers} save the output of the gate's `quorate sign`; copy those files here, and name them"
     ))
 }
 
@@ -132,18 +137,22 @@ fn own_history(config: &Config) -> Result<History, Failure> {
     history_in(&GateState::path(&config.data_dir), &pinned)
 }
 
-fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>, Failure> {
+/// Verifies a permit, and passes it to the gate that waits on this host. Returns the signers once the
+/// gate has taken it.
+pub fn offer(config: &Config, permit: &Signed<Override>) -> Result<BTreeSet<KeyName>, Failure> {
     let history = own_history(config)?;
-    let operators = permit_signers(&permit, history.charter()).map_err(|why| {
+    let charter = history.charter();
+    let operators = permit_signers(permit, charter).map_err(|why| {
+        let missing = Round::of(permit, Some(charter)).ok().and_then(|round| round.missing());
         Failure::unverified(format!("the permit is refused: {why}")).help(format!(
-            "{} of the charter each run the `quorate permit sign` that the gate printed; if another \
-             shared note hides theirs, they leave out --share and you name their files",
-            signers_needed(history.charter())
+            "{} must run the `quorate sign` that the gate printed; if another shared note hides \
+             theirs, they leave out --share and you name their files",
+            missing.map_or_else(|| signers_needed(charter), |missing| missing.to_string())
         ))
     })?;
     let (files, nonce) = (PermitFiles::new(&config.data_dir), permit.statement.nonce);
     let failed = |why| Failure::file(&config.data_dir, why);
-    files.offer(&permit).map_err(failed)?;
+    files.offer(permit).map_err(failed)?;
     wait::poll(TAKEN_WITHIN, POLL, || (!files.is_offered(nonce)).then_some(()));
     if files.withdraw(nonce).map_err(failed)? {
         let member = &config.member;
@@ -158,29 +167,4 @@ fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>,
         ));
     }
     Ok(operators)
-}
-
-/// Combines the signatures of several notes with the same text.
-fn join(paths: &[PathBuf]) -> Result<Signed<Override>, Failure> {
-    let mut joined: Option<Signed<Override>> = None;
-    for path in paths {
-        let wrong = |why: &str| {
-            Failure::unverified(format!("{}: {why}", path.display())).help(
-                "each operator runs the `quorate permit sign` that the gate printed, unchanged",
-            )
-        };
-        let note = Signed::<Override>::parse(&files::read_note(path)?)
-            .map_err(|why| wrong(&format!("is not a permit: {}", chain(&why))))?;
-        if !is_permit(&note.statement) {
-            return Err(wrong("is not a permit"));
-        }
-        joined = Some(match joined {
-            None => note,
-            Some(first) if first.statement == note.statement => {
-                Signed::new(first.statement, [first.lines, note.lines].concat())
-            }
-            Some(_) => return Err(wrong("signs a different request than the first note")),
-        });
-    }
-    joined.ok_or_else(|| Failure::usage("no note"))
 }

@@ -13,7 +13,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
 use self::ssh_agent::AgentKey;
-use crate::failure::{Failure, chain};
+use crate::failure::Failure;
 use crate::files;
 use crate::session::Context;
 
@@ -87,20 +87,6 @@ impl Signer {
     /// The key is in `ssh-agent`, which refuses or does not answer.
     pub fn sign<S: Statement>(&self, statement: S) -> Result<Signed<S>, Failure> {
         Ok(Signed::by(self.inner(), statement)?)
-    }
-
-    /// Adds this signature to a statement that another operator began and printed.
-    ///
-    /// # Errors
-    /// The file cannot be read, or holds no such statement; or as [`Signer::sign`].
-    pub fn add_to<S: Statement + Clone>(&self, path: &Path) -> Result<Signed<S>, Failure> {
-        let begun = Signed::<S>::parse(&files::read_note(path)?).map_err(|error| {
-            Failure::unverified(format!("{}: {}", path.display(), chain(&error)))
-        })?;
-        let own = self.sign(begun.statement.clone())?;
-        let mut lines = begun.lines;
-        lines.extend(own.lines);
-        Ok(Signed::new(begun.statement, lines))
     }
 }
 

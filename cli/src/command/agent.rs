@@ -10,16 +10,15 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest};
-use quorate_attest::key::VerifierKey;
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_ops::clock;
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::files::{self, AGENT_CONFIG};
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::round::Round;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, nonce, sentence};
 use quorate_proto::error_code::ErrorCode;
@@ -27,9 +26,11 @@ use quorate_proto::pb::v1::{
     ListAgentsRequest, ListAgentsResponse, SubmitActRequest, SubmitActResponse,
 };
 
+use super::round::Order;
 use crate::args::Mutation;
 use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
+use crate::output::Paper;
 use crate::service;
 use crate::view::short;
 
@@ -226,7 +227,7 @@ pub(super) async fn submit_act(
     env.succeed(&send_act(session, of, mutation).await?)
 }
 
-/// Signs an act and submits it; it becomes a leaf.
+/// Signs an act and submits it. If it needs further parties, writes it to a file for them and fails.
 pub(super) async fn send_act(
     session: &Session,
     of: ActOf,
@@ -255,36 +256,52 @@ pub(super) async fn send_act(
         nonce: nonce()?,
     };
     act.check().map_err(|error| Failure::usage(error.to_string()))?;
-    send_signed_act(session, &charter, &signer.sign(act)?, mutation).await
-}
-
-/// Submits an act. If it needs further parties, writes it to a file for them and fails.
-pub(super) async fn send_signed_act(
-    session: &Session,
-    charter: &Charter,
-    act: &Signed<Act>,
-    mutation: &Mutation,
-) -> Result<SubmitActResponse, Failure> {
-    let keys = act.lines.iter().filter_map(|line| charter.operator_of_line(line));
-    let signers = keys.map(VerifierKey::name);
-    let have = charter.count_operators(signers.clone());
-    let need = act.statement.operators_needed(charter, signers);
+    let signed = signer.sign(act)?;
     // The coordinators explain why a key counts for nothing.
-    if (1..need).contains(&have) {
-        let kind = act.statement.act;
-        let own = if kind == ActKind::Enrol { ", and not the agent's own" } else { "" };
-        let message = format!("{have} of {need} parties have signed this `{kind}`{own}");
+    if let Ok(mut round) = Round::of(&signed, Some(&charter))
+        && let Some(missing) = round.missing().filter(|missing| missing.have > 0)
+    {
+        let own = if of.act == ActKind::Enrol { ", or the agent's own" } else { "" };
+        let message = format!("this `{}` is not in force: {}{own}", of.act, missing.progress());
         let failure = Failure::known(ErrorCode::RoleNotAllowed, message);
         if mutation.dry_run {
             return Err(failure.help("without --dry-run, this writes a file for the other parties"));
         }
-        let file = format!("act-{}.note", short(&Digest::of(&act.to_bytes()).to_string()));
-        if !Path::new(&file).exists() {
-            files::create(Path::new(&file), &act.to_bytes())?;
-        }
-        let cosign = shell::quorate("automation cosign").argument(&file);
-        return Err(failure.help(format!("send {file} to another party, which runs `{cosign}`")));
+        let file = format!("act-{}.note", short(&round.id().to_string()));
+        round.write(Path::new(&file))?;
+        let [sign, submit] = ["sign", "submit"].map(|verb| shell::quorate(verb).argument(&file));
+        let help = format!("send {file} to another party, which runs `{sign}` and `{submit}`");
+        return Err(failure.help(help));
     }
+    send_signed_act(session, &signed, mutation).await
+}
+
+impl Order for Act {
+    fn facts(&self, paper: &Paper) -> Vec<(&'static str, String)> {
+        vec![
+            ("act", format!("{} {} in {}", self.act, self.subject, self.cluster)),
+            ("evidence", Vec::from_iter(self.evidence.iter().map(Digest::to_string)).join(" ")),
+            ("log", format!("{}, epoch {}", self.origin, self.epoch)),
+            ("expires", paper.time(self.expires.get())),
+            ("reason", self.reason.to_text()),
+        ]
+    }
+
+    async fn submit(
+        signed: &Signed<Self>,
+        session: &Session,
+        mutation: &Mutation,
+        env: &Env,
+    ) -> CommandResult {
+        env.succeed(&send_signed_act(session, signed, mutation).await?)
+    }
+}
+
+async fn send_signed_act(
+    session: &Session,
+    act: &Signed<Act>,
+    mutation: &Mutation,
+) -> Result<SubmitActResponse, Failure> {
     let request = SubmitActRequest {
         note: act.to_bytes(),
         validate_only: mutation.dry_run,

@@ -1,23 +1,21 @@
-//! `quorate charter`: shows, signs and amends the charter, which is the root of trust.
+//! `quorate charter`: shows and amends the charter, which is the root of trust.
 
 pub(super) mod edit;
 pub(super) mod review;
-mod shared;
+mod signing;
 pub(super) mod upgrade;
 
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Version};
-use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_ops::amendment::Review;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::playbook;
 use quorate_ops::guide::confirm::{Danger, Question};
-use quorate_ops::signing::Signer;
+use quorate_ops::round::Round;
 use quorate_ops::{amendment, files};
 use quorate_proto::names::short;
 use quorate_proto::pb::v1;
@@ -26,9 +24,9 @@ use quorate_proto::pb::v1::{
     ProposalState, View,
 };
 
-use self::review::{Comparison, ReviewedResult};
-pub(super) use self::shared::sign_and_pass_on;
-use crate::args::{Confirmation, Expect, Mutation};
+use self::review::ReviewedResult;
+pub(super) use self::signing::{sign_and_pass_on, sign_file, sign_shared, signed_by};
+use crate::args::{self, Confirmation, Expect, Mutation};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 
@@ -39,64 +37,35 @@ pub(crate) enum Verb {
     #[command(after_help = "\
 Examples:
   quorate charter show
-  quorate charter show --file prod/charter.leaf
-  quorate charter show --epoch 1 --note > charter.leaf")]
+  quorate charter show --settings --file prod/charter.leaf
+  quorate charter show --epoch 1 --note > charter.leaf
+  quorate charter show --next --playbook deploy/playbooks/s35-node-crash.toml > next.charter")]
     Show(ShowArgs),
-    /// List the charter's settings by name, with their values
-    #[command(after_help = "\
-Examples:
-  quorate charter settings
-  quorate charter settings --file prod/charter.leaf -o json")]
-    Settings(edit::SettingsArgs),
     /// Change settings by name: print a draft to sign, or with --key sign and submit it
     #[command(after_help = "\
 Examples:
   quorate charter set grace=90s budget.local.burst=5 > next.charter
   quorate charter set shop/hold=30s storm=unset --key ana.pem --key ben.pem
 
-`quorate charter settings` lists the names. CLUSTER/NAME sets a value for one cluster, and the
-value `unset` removes an optional one.")]
+`quorate charter show --settings` lists the names. CLUSTER/NAME sets a value for one cluster, and
+the value `unset` removes an optional one.")]
     Set(edit::SetArgs),
-    /// Show what a draft changes, and warn if it prevents or delays a recovery
-    #[command(after_help = "\
-Examples:
-  quorate charter diff next.charter
-  quorate charter diff next.charter --previous prod/charter.leaf --playbook own.toml")]
-    Diff(review::DiffArgs),
-    /// Print a draft of the next epoch's charter, to edit and sign
-    #[command(after_help = "\
-Examples:
-  quorate charter next --playbook deploy/playbooks/s35-node-crash.toml > next.charter
-  quorate charter next --file prod/charter.leaf --playbook s35.toml --playbook s36.toml")]
-    Next(NextArgs),
-    /// Show what a charter changes, sign it and print the signed note; works offline
-    #[command(after_help = "\
-Examples:
-  quorate charter sign --key ana.pem next.charter > ana.note
-  quorate charter sign --key ben.pem ana.note > both.note")]
-    Sign(SignArgs),
     /// Show an amendment that another operator has shared, sign it, and submit it or pass it on
     #[command(after_help = "\
 Examples:
   quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100
   quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100 --confirm=example.org/prod
 
-The first signer's command prints this line if it has --share.")]
-    Approve(shared::ApproveArgs),
-    /// Submit the signed charter of the next epoch; this ends all open proposals
-    #[command(after_help = "\
-Examples:
-  quorate charter amend --note ana.note --note ben.note --dry-run
-  quorate charter amend --note both.note --confirm=example.org/prod")]
-    Amend(AmendArgs),
+This is `quorate sign ID` for an amendment, with the options for scripts.")]
+    Approve(signing::ApproveArgs),
     /// Set the log's time back to this host's clock, after the coordinators' clocks ran ahead
     #[command(after_help = "\
 Examples:
   quorate charter reset-time --key ana.pem --key ben.pem
   quorate charter reset-time --key ana.pem --key ben.pem --confirm=example.org/prod
 
-Signs and submits an amendment. If the keys are on different machines, use
-`charter next --reset-time`, `charter sign` and `charter amend`.")]
+If the keys are on different machines, add --share; or leave --key out, and get a draft for
+`quorate sign` and `quorate submit`.")]
     ResetTime(ResetTimeArgs),
 }
 
@@ -110,66 +79,31 @@ pub(crate) struct ShowArgs {
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// Print only the exact signed note
-    #[arg(long)]
+    #[arg(long, group = "form")]
     note: bool,
-    /// Print the exact text without signatures, to edit and sign
-    #[arg(long, conflicts_with = "note")]
+    /// Print the exact text without signatures
+    #[arg(long, group = "form")]
     text: bool,
-}
-
-/// Arguments of `charter next`.
-#[derive(Debug, Args)]
-pub(crate) struct NextArgs {
-    /// The charter to start from [default: the current one]
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-    /// Playbook to pin by its digest; it replaces one with the same id
-    #[arg(long = "playbook", value_name = "FILE")]
+    /// List the settings by name, with their values
+    #[arg(long, group = "form", conflicts_with = "epoch")]
+    settings: bool,
+    /// Print the text of the next epoch, to edit and sign
+    #[arg(long, group = "form", conflicts_with = "epoch")]
+    next: bool,
+    /// Playbook for that text to pin by its digest; it replaces one with the same id
+    #[arg(long = "playbook", value_name = "FILE", requires = "next",
+        conflicts_with_all = ["note", "text", "settings", "epoch"])]
     playbooks: Vec<PathBuf>,
-    /// Raise the rules to the newest version, as `quorate upgrade` does without files
-    #[arg(long)]
-    upgrade: bool,
-    /// Set the log's time back to this host's clock
-    #[arg(long)]
-    reset_time: bool,
 }
 
 /// Arguments of `charter reset-time`.
 #[derive(Debug, Args)]
 pub(crate) struct ResetTimeArgs {
-    /// An operator's key; repeat it for as many operators as an amendment needs
-    #[arg(long = "key", value_name = "FILE", required = true)]
-    keys: Vec<PathBuf>,
     /// Also raise the rules to the newest version, which a charter below version 4 needs
     #[arg(long)]
     upgrade: bool,
     #[command(flatten)]
-    submission: Submission,
-}
-
-/// Arguments of `charter sign`.
-#[derive(Debug, Args)]
-pub(crate) struct SignArgs {
-    /// The charter, unsigned or signed by others; `-` for standard input
-    charter: PathBuf,
-    /// The key to sign with
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
-    /// Leave the note with the coordinators for `charter approve`, instead of printing it
-    #[arg(long)]
-    share: bool,
-    #[command(flatten)]
-    comparison: Comparison,
-}
-
-/// Arguments of `charter amend`.
-#[derive(Debug, Args)]
-pub(crate) struct AmendArgs {
-    /// Signed notes of the same charter; their signatures are combined
-    #[arg(long = "note", value_name = "FILE", required = true)]
-    notes: Vec<PathBuf>,
-    #[command(flatten)]
-    submission: Submission,
+    drafting: edit::DraftArgs,
 }
 
 /// Options of the subcommands that submit an amendment.
@@ -187,16 +121,17 @@ pub(super) struct Submission {
 }
 
 impl Submission {
+    /// Returns those options of `submit` that an amendment has.
+    pub(super) fn of(options: &args::Submission, playbooks: &[PathBuf]) -> Self {
+        let args::Submission { mutation, expect, confirmation, .. } = options.clone();
+        Self { mutation, expect, confirmation, playbooks: playbooks.to_vec() }
+    }
+
     /// Returns the options for an amendment that its signers have confirmed already.
     pub(super) fn confirmed(charter: &Charter) -> Self {
         Self {
             mutation: Mutation { dry_run: false, request_id: None },
-            expect: Expect {
-                expect_epoch: None,
-                expect_leader: None,
-                expect_token: None,
-                expect_answering: None,
-            },
+            expect: Expect::default(),
             confirmation: Confirmation { confirm: Some(Some(charter.origin.network.to_string())) },
             playbooks: Vec::new(),
         }
@@ -205,15 +140,14 @@ impl Submission {
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
+        Verb::Show(args) if args.next => next(&args, env).await,
+        Verb::Show(args) if args.settings => edit::settings(args.file.as_deref(), env).await,
         Verb::Show(args) => show(&args, env).await,
-        Verb::Next(args) => next(&args, env).await,
-        Verb::Settings(args) => edit::settings(&args, env).await,
         Verb::Set(args) => edit::set(&args, env).await,
-        Verb::Diff(args) => review::diff(&args, env).await,
-        Verb::Sign(args) => sign(&args, env).await,
-        Verb::Approve(args) => Box::pin(shared::approve(&args, env)).await,
-        Verb::Amend(args) => amend(args, env).await,
-        Verb::ResetTime(args) => reset_time(args, env).await,
+        Verb::Approve(args) => Box::pin(signing::approve(&args, env)).await,
+        Verb::ResetTime(args) => {
+            args.drafting.run(|old| reset_time(old, args.upgrade, env), env).await
+        }
     }
 }
 
@@ -261,12 +195,9 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
 }
 
 /// Prints the next epoch's charter for review and signing.
-async fn next(args: &NextArgs, env: &Env) -> CommandResult {
+async fn next(args: &ShowArgs, env: &Env) -> CommandResult {
     let old = base(args.file.as_deref(), env).await?;
-    let mut charter = successor(&old, args.upgrade)?;
-    if args.reset_time {
-        set_reset_time(&mut charter)?;
-    }
+    let mut charter = amendment::next(&old)?;
     for path in &args.playbooks {
         let (playbook, _) = playbook::read(path)?;
         for line in &charter.cluster {
@@ -278,24 +209,19 @@ async fn next(args: &NextArgs, env: &Env) -> CommandResult {
     // Validate the draft before anyone signs it.
     let charter = Charter::parse(&charter.text())
         .map_err(|error| Failure::usage(format!("invalid charter: {error}")))?;
-    if args.upgrade || args.reset_time || !args.playbooks.is_empty() {
+    if !args.playbooks.is_empty() {
         explain(&old, &charter, env);
     }
     env.printer.raw(charter.text().as_bytes())?;
     Ok(Exit::Ok)
 }
 
-/// Returns the same charter for the next epoch.
-fn successor(charter: &Charter, upgrade: bool) -> Result<Charter, Failure> {
-    let mut charter = amendment::next(charter)?;
+/// Returns the amendment of `old` that sets the log's time back to now.
+fn reset_time(old: &Charter, upgrade: bool, env: &Env) -> Result<Charter, Failure> {
+    let mut charter = amendment::next(old)?;
     if upgrade {
         charter.set_version(Version::LATEST);
     }
-    Ok(charter)
-}
-
-/// Makes `charter` set the log's time back to now, and returns that time.
-fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
     if charter.is_upgrade_pending() {
         let version = charter.version();
         return Err(Failure::usage(format!(
@@ -305,27 +231,13 @@ fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
     }
     let now = quorate_ops::clock::now()?;
     charter.set_reset_time(now);
-    Ok(now)
-}
-
-async fn reset_time(args: ResetTimeArgs, env: &Env) -> CommandResult {
-    let mut charter = successor(&base(None, env).await?, args.upgrade)?;
-    let now = set_reset_time(&mut charter)?;
-    let impact = format!("log time    set back to {}, if it is later", now.utc());
-    submit(&signed_by(charter, &args.keys)?, &args.submission, Some(impact), env).await
+    env.printer.explain(format!("The log's time is set back to {}, if it is later.", now.utc()));
+    amendment::finish(&charter)
 }
 
 /// Prints the changes from `old` to `new`, and their risks, on standard error.
 pub(super) fn explain(old: &Charter, new: &Charter, env: &Env) {
     review::show(old, new, &[], env);
-}
-
-pub(super) fn signed_by(charter: Charter, keys: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
-    let mut lines = Vec::new();
-    for key in keys {
-        lines.extend(Signer::open(key)?.sign(charter.clone())?.lines);
-    }
-    Ok(Signed::new(charter, lines))
 }
 
 /// Returns the charter in `file`, or else the one in force.
@@ -349,60 +261,9 @@ fn warn(charter: &Charter, env: &Env) {
     }
 }
 
-async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
-    let read = files::read_amendment(&args.charter)?;
-    let signer = Signer::open(&args.key)?;
-    let compared = args.comparison.explain(&read.statement, env).await?;
-    if read.statement.previous.is_none() {
-        amendment::describe_parties(&read.statement).iter().for_each(|it| env.printer.explain(it));
-    } else if compared.is_none() && read.statement.has_parties() {
-        return Err(Failure::usage(
-            "the charter has parties, so its changes must be checked first",
-        )
-        .help("add --previous FILE; `quorate charter show --note` prints the charter in force"));
-    }
-    if read.statement.settlement().is_some_and(|it| !it.entries.is_empty()) {
-        env.printer.explain(crate::view::settlement::ATTEST_ONE_WRITER);
-    }
-    let own = signer.sign(read.statement)?;
-    let signed = Signed::new(own.statement, [read.lines, own.lines].concat());
-    if let Some((_, old)) = &compared {
-        Review::check_owners_signed(old, &signed)?;
-    }
-    let (id, epoch) = (signed.statement.id(), signed.statement.epoch);
-    env.printer.say(format!("{} signed charter {id} of epoch {epoch}", signer.name()));
-    warn(&signed.statement, env);
-    if args.share {
-        return shared::post(&signed, env).await;
-    }
-    env.printer.raw(&signed.to_bytes())?;
-    Ok(Exit::Ok)
-}
-
-async fn amend(args: AmendArgs, env: &Env) -> CommandResult {
-    submit(&combine(&args.notes)?, &args.submission, None, env).await
-}
-
 /// Combines the signatures of several notes of one charter.
 pub(super) fn combine(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
-    let mut joined: Option<Signed<Charter>> = None;
-    for path in notes {
-        let next = files::read_amendment(path)?;
-        joined = Some(match joined {
-            None => next,
-            Some(before) if before.statement == next.statement => {
-                let lines = before.lines.into_iter().chain(next.lines).collect();
-                Signed::new(before.statement, lines)
-            }
-            Some(_) => {
-                return Err(Failure::unverified(format!(
-                    "{}: signs a different charter than the first note",
-                    path.display()
-                )));
-            }
-        });
-    }
-    joined.ok_or_else(|| Failure::usage("no note"))
+    Ok(Round::read(notes, None)?.signed().clone())
 }
 
 /// Submits an amendment after its diff, a dry run and a confirmation, which also shows `impact`.
@@ -438,11 +299,11 @@ pub(super) async fn send(
     env: &Env,
 ) -> Result<ReviewedResult<v1::AmendCharterResponse>, Failure> {
     let session = env.session()?;
-    let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
+    let next = &signed.statement;
     // An outer command has shown the changes before its own prompt.
-    let is_shown = env.printer.is_nested();
-    let review = if is_shown { None } else { comparison.explain(&signed.statement, env).await? };
-    let review = review.map(|(review, _)| review);
+    let old = if env.printer.is_nested() { None } else { review::basis(next, None, env).await? };
+    let playbooks = review::playbooks(&args.playbooks, next)?;
+    let review = old.map(|old| review::show(&old, next, &playbooks, env));
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),
         validate_only,

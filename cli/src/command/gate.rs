@@ -492,7 +492,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             rejoin(config)
         )),
         Refusal::NotMember { .. } => {
-            closed("roster", &words).help("operators add a member with `quorate charter amend`")
+            closed("roster", &words).help("operators add a member with `quorate apply`")
         }
         Refusal::NothingKnown { .. } => closed("nothing-known", &words)
             .help(format!("start its agent and let it reach the coordinators: {START_AGENT}")),

@@ -10,7 +10,7 @@ const GROUPS: [(&str, &str); 4] = [
     (
         "In an incident",
         "status declare-dead ban view-change run vote proposal draft restart rejoin action \
-         override automation permit hosts",
+         override automation sign submit hosts",
     ),
     ("Inspect", "doctor board decision incident budget log playbook help"),
     ("Set up", "demo init up apply down system coordinator agent gate notify completions man"),

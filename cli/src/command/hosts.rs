@@ -3,18 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{Nonce, Origin};
 use quorate_node::config::Config;
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::guide::console::Console as _;
 use quorate_ops::hosts::{self, PermitSigner};
-use quorate_ops::signing::Signer;
+use quorate_ops::round::{Round, Source};
 use quorate_proto::boot_wait::WaitStatus;
 use quorate_proto::pb::v1::HostStatus;
 
-use crate::args::Confirmation;
+use super::recover::PlanSigningArgs;
+use super::round::{self, Screen};
+use super::sign::SignArgs;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::service;
@@ -37,14 +39,8 @@ Examples:
 
 Run it only if no missing host was recovered alone with `quorate recover`. The guard file beside the
 key refuses if this key signed such a recovery. With --origin and --nonce it works offline, and
-prints a note for `quorate hosts apply`.")]
+prints a note for `quorate submit`.")]
     Permit(Box<PermitArgs>),
-    /// Pass signed permits to the agent on this host, while no coordinator runs
-    #[command(after_help = "\
-Examples:
-  quorate hosts apply ana.permit ben.permit
-  quorate hosts apply --config /etc/quorate/agent/agent.toml ana.permit ben.permit")]
-    Apply(ApplyArgs),
 }
 
 /// Arguments of `hosts status`.
@@ -58,37 +54,17 @@ pub(crate) struct StatusArgs {
 /// Arguments of `hosts permit`.
 #[derive(Debug, Args)]
 pub(crate) struct PermitArgs {
-    /// The key to sign with [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
-    /// A file from `recover abort`, one per survivor of a plan that this key signed
-    #[arg(long, value_name = "FILE")]
-    abort: Vec<PathBuf>,
+    #[command(flatten)]
+    signing: PlanSigningArgs,
     /// The charter to verify --abort with [default: the context's]
     #[arg(long, value_name = "FILE", requires = "abort")]
     charter: Option<PathBuf>,
-    /// Attest that the survivor of a recovery that this key signed is destroyed, with its data
-    #[arg(long)]
-    survivor_destroyed: bool,
     /// Sign offline for the agent that follows this log, as `hosts status --config` prints it
     #[arg(long, requires = "nonce")]
     origin: Option<Origin>,
     /// That agent's nonce
     #[arg(long, requires = "origin")]
     nonce: Option<Nonce>,
-    #[command(flatten)]
-    confirmation: Confirmation,
-}
-
-/// Arguments of `hosts apply`.
-#[derive(Debug, Args)]
-pub(crate) struct ApplyArgs {
-    /// Configuration file of the agent
-    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
-    config: PathBuf,
-    /// The notes from `hosts permit --origin ORIGIN --nonce NONCE`
-    #[arg(required = true, value_name = "NOTE")]
-    notes: Vec<PathBuf>,
 }
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
@@ -98,13 +74,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             vec![hosts::agent(&data_dir(&path)?, None)?]
         }
         Verb::Permit(args) => return permit(*args, env).await,
-        Verb::Apply(args) => {
-            let (data_dir, mut last) = (data_dir(&args.config)?, None);
-            for note in &args.notes {
-                last = Some(hosts::agent(&data_dir, Some(note))?);
-            }
-            Vec::from_iter(last)
-        }
     };
     env.succeed(&HostsPage::of(processes))
 }
@@ -113,23 +82,65 @@ fn data_dir(path: &Path) -> Result<PathBuf, Failure> {
     Ok(Config::load(path).map_err(|error| service::refused(path, &error))?.data_dir)
 }
 
-async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
-    let context = env.context()?;
-    let signer = Signer::of(args.key.as_deref(), &context)?;
-    let charter = args.charter.or(context.charter);
-    let release = hosts::release(&args.abort, args.survivor_destroyed, charter.as_deref())?;
-    let guard = env.guard(&signer)?;
-    let operator = PermitSigner { signer: &signer, guard: &guard, release: &release };
-    let confirm = |mut impact: Vec<String>| {
-        impact.push(
-            "If a missing host was recovered alone, this starts a second cluster.".to_owned(),
-        );
-        let act = "go on without the missing hosts".to_owned();
-        let question = Question::new(Danger::Cluster, "", act, impact);
-        question.settle(&args.confirmation.confirm, None, env)
+/// Passes permits to the agent on this host. Their signers may have attested different things, so each
+/// goes by itself.
+pub(super) fn submit(permits: &[Source], config: &Path, env: &Env) -> CommandResult {
+    let (data_dir, mut last) = (data_dir(config)?, None);
+    for permit in permits {
+        last = Some(hosts::agent(&data_dir, Some(permit))?);
+    }
+    env.succeed(&HostsPage::of(Vec::from_iter(last)))
+}
+
+/// Adds a signature to another operator's permit.
+pub(super) fn sign_file(source: &Source, args: &SignArgs, env: &Env) -> CommandResult {
+    let mut round = Round::<HostPermit>::merge(std::slice::from_ref(source), None)?;
+    let HostPermit { origin, nonce, survivor_destroyed } = round.text().clone();
+    let destroyed = survivor_destroyed.then_some("the survivor of a recovery is destroyed");
+    let screen = Screen {
+        facts: vec![
+            ("permit", format!("the hosts of {origin} go on without the missing ones")),
+            ("attestation", destroyed.unwrap_or_default().to_owned()),
+        ],
     };
+    if args.dry_run {
+        return env.succeed(&screen);
+    }
+    if survivor_destroyed != args.signing.survivor_destroyed {
+        return Err(Failure::usage("you and this permit's signer differ in --survivor-destroyed")
+            .help(
+                "sign a note of your own with `quorate hosts permit --origin ORIGIN --nonce NONCE`",
+            ));
+    }
+    let operator = operator(&args.signing, args.charter.clone(), env)?;
+    env.printer.explain_view(&screen);
+    confirm(Vec::new(), &args.signing, env)?;
+    round.add(&operator.sign(origin, nonce)?)?;
+    round::save(&mut round, args.outlet.out.as_deref().unwrap_or(&source.path), env)
+}
+
+fn operator(
+    args: &PlanSigningArgs,
+    charter: Option<PathBuf>,
+    env: &Env,
+) -> Result<PermitSigner, Failure> {
+    let signer = round::signer(args.key.as_deref(), env)?;
+    let charter = charter.or(env.context()?.charter);
+    let release = hosts::release(&args.abort, args.survivor_destroyed, charter.as_deref())?;
+    Ok(PermitSigner { guard: env.guard(&signer)?, signer, release })
+}
+
+fn confirm(mut impact: Vec<String>, args: &PlanSigningArgs, env: &Env) -> Result<(), Failure> {
+    impact.push("If a missing host was recovered alone, this starts a second cluster.".to_owned());
+    let act = "go on without the missing hosts".to_owned();
+    let question = Question::new(Danger::Cluster, "", act, impact);
+    question.settle(&args.confirmation.confirm, None, env).map(drop)
+}
+
+async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
+    let operator = operator(&args.signing, args.charter, env)?;
     if let Some((origin, nonce)) = args.origin.zip(args.nonce) {
-        confirm(Vec::new())?;
+        confirm(Vec::new(), &args.signing, env)?;
         env.printer.document(&operator.sign(origin, nonce)?.to_bytes())?;
         return Ok(Exit::Ok);
     }
@@ -140,7 +151,8 @@ async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
         env.printer.say("No coordinator is waiting; nothing was signed.");
     } else {
         let silent = all.iter().filter(|one| one.report.is_none());
-        confirm(silent.map(|one| format!("{} does not answer.", one.name)).collect())?;
+        let impact = silent.map(|one| format!("{} does not answer.", one.name)).collect();
+        confirm(impact, &args.signing, env)?;
         if operator.submit(&session, &mut all).await? {
             env.printer.say("The wait has ended. The other processes follow within seconds.");
         }

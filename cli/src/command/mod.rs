@@ -39,8 +39,11 @@ mod recover;
 mod recover_declaration;
 mod recover_settlement;
 mod rejoin;
+mod round;
 mod run;
+mod sign;
 mod status;
+mod submit;
 mod system;
 mod tls;
 mod up;
@@ -80,9 +83,10 @@ pub(crate) enum Command {
     Agent(agent::Verb),
     /// Check that a member may start, then run its start command
     Gate(gate::GateArgs),
-    /// Issue an offline start permit while the coordinators and a peer are down
-    #[command(subcommand)]
-    Permit(permit::Verb),
+    /// Show and sign a document that several operators sign, such as an amendment, a plan or a permit
+    Sign(Box<sign::SignArgs>),
+    /// Merge the signed copies of a document, and hand it in
+    Submit(Box<submit::SubmitArgs>),
     /// Show which shared hosts are awaited after a restart; permit starting without one
     #[command(subcommand)]
     Hosts(hosts::Verb),
@@ -101,7 +105,7 @@ pub(crate) enum Command {
     Restart(proposal::restart::RestartArgs),
     /// Replace a member's damaged or emptied data while its cluster serves
     Rejoin(rejoin::RejoinArgs),
-    /// Vote on a proposal, online or offline
+    /// Vote on a proposal
     #[command(subcommand)]
     Vote(vote::Verb),
     /// List the drafts that alerts have opened; approve or dismiss one
@@ -128,7 +132,7 @@ pub(crate) enum Command {
     /// Pause and resume new actions
     #[command(subcommand)]
     Automation(automation::Verb),
-    /// Show, sign and amend the charter, which lists the keys and rules
+    /// Show and amend the charter, which lists the keys and rules
     #[command(subcommand)]
     Charter(charter::Verb),
     /// Raise the rules to the newest version; each operator runs this once the daemons are upgraded
@@ -189,9 +193,7 @@ impl Command {
             Self::Agent(agent::Verb::List(_))
                 | Self::Board(_)
                 | Self::Budget(budget::Verb::Show(_))
-                | Self::Charter(
-                    charter::Verb::Show(_) | charter::Verb::Settings(_) | charter::Verb::Diff(_)
-                )
+                | Self::Charter(charter::Verb::Show(_))
                 | Self::Decision(
                     decision::Verb::List(_)
                         | decision::Verb::Show(_)
@@ -208,7 +210,6 @@ impl Command {
                     log::Verb::Checkpoint(_) | log::Verb::Entries(_) | log::Verb::Export(_)
                 )
                 | Self::Notify(notify::Verb::List(_))
-                | Self::Overrides(overrides::Verb::List(_))
                 | Self::Proposal(proposal::Verb::List(_) | proposal::Verb::Show(_))
                 | Self::Quorum(quorum::Verb::List)
                 | Self::Status(_)
@@ -237,7 +238,8 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Backup(verb) => block_on(backup::run(verb, &env)),
         Command::Data(verb) => block_on(data::run(verb, &env)),
         Command::Gate(args) => gate::run(&args, &env),
-        Command::Permit(verb) => permit::run(verb, &env),
+        Command::Sign(args) => block_on(Box::pin(sign::run(&args, &env))),
+        Command::Submit(args) => block_on(Box::pin(submit::run(&args, &env))),
         Command::Hosts(verb) => block_on(hosts::run(verb, &env)),
         Command::Ban(args) => block_on(ban::run(args, &env)),
         Command::ViewChange(args) => block_on(view_change::run(args, &env)),

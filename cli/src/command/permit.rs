@@ -1,15 +1,11 @@
-//! `quorate permit`: two operators let one member start without a fresh head. Works offline.
+//! Start permits: the operators let one member start without a fresh head. Works offline.
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
-use clap::{Args, Subcommand};
-use quorate_attest::id::{ClusterId, MemberId, Nonce, Origin, ProposalId};
-use quorate_attest::log_time::LogTime;
-use quorate_attest::number::{DecisionNumber, Epoch};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::wording::{self, PERMIT_REQUEST_END};
 use quorate_member::host::ProcessConfig;
@@ -17,15 +13,16 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal};
 use quorate_ops::clock;
 use quorate_ops::failure::Failure;
-use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::console::Console as _;
 use quorate_ops::mailbox::Mailboxes;
 use quorate_ops::permit;
-use quorate_ops::signing::Signer;
+use quorate_ops::round::{Round, Source};
 use quorate_proto::shell;
 use serde::Serialize;
 
-use crate::env::{Env, block_on};
+use super::round::{self, STANDARD, Screen};
+use super::sign::SignArgs;
+use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
 use crate::service;
@@ -39,81 +36,6 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The time a gate has to print its request: two rounds with peers that do not answer.
 const PRINTED_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
-
-/// Subcommands of `permit`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum Verb {
-    /// Sign a waiting gate's request and print the signed note
-    #[command(after_help = "\
-Examples:
-  quorate permit sign --origin example.org/prod/1-0f0e0d0c0b0a09080706050403020100 --epoch 1 --cluster shop --member n2 --decision 0 --log-time 1790000000000 --nonce 000102030405060708090a0b0c0d0e0f --key ana.pem > ana.permit
-  quorate permit sign --origin example.org/prod/1-0f0e0d0c0b0a09080706050403020100 --epoch 1 --cluster shop --member n2 --decision 0 --log-time 1790000000000 --nonce 000102030405060708090a0b0c0d0e0f --context ben > ben.permit
-
-`quorate gate --wait-for-permit 15m` prints this command with its values. Sign only if no other
-member has been recovered alone. The guard file beside the key refuses a member that is listed in a
-declaration which this key approved, unless the gate knows how that declaration ended.")]
-    Sign(Box<SignArgs>),
-    /// Pass the operators' signed notes to the gate that is waiting on this host
-    #[command(after_help = "\
-Examples:
-  quorate permit apply ana.permit ben.permit
-  quorate permit apply --config /etc/quorate/agent/agent.toml ana.permit ben.permit
-
-The member's agent submits the permit to the decision log when the coordinators return.")]
-    Apply(ApplyArgs),
-}
-
-/// Arguments of `permit sign`.
-#[derive(Debug, Args)]
-pub(crate) struct SignArgs {
-    /// The log that the gate follows
-    #[arg(long)]
-    origin: Origin,
-    /// The charter epoch that the gate knows
-    #[arg(long)]
-    epoch: Epoch,
-    /// The guarded cluster
-    #[arg(long, value_name = "NAME")]
-    cluster: ClusterId,
-    /// The member to start
-    #[arg(long, value_name = "NAME")]
-    member: MemberId,
-    /// The newest decision that the gate knows, or 0
-    #[arg(long, value_name = "NUMBER")]
-    decision: u64,
-    /// The time of the newest leaf that the gate knows
-    #[arg(long, value_name = "MS")]
-    log_time: LogTime,
-    /// A recent declaration whose end the gate knows
-    #[arg(long, value_name = "ID")]
-    ended: Vec<ProposalId>,
-    /// The waiting gate's nonce
-    #[arg(long)]
-    nonce: Nonce,
-    /// The key to sign with [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
-    /// Leave the note with the coordinators that answer, instead of printing it
-    #[arg(long)]
-    share: bool,
-    /// Another agent's gate.state, to show the guard that a declaration ended undecided
-    #[arg(long, value_name = "FILE")]
-    state: Option<PathBuf>,
-    /// The charter to verify --state with [default: the context's]
-    #[arg(long, value_name = "FILE", requires = "state")]
-    charter: Option<PathBuf>,
-}
-
-/// Arguments of `permit apply`.
-#[derive(Debug, Args)]
-pub(crate) struct ApplyArgs {
-    /// Configuration file of the member's agent
-    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
-    config: PathBuf,
-    /// The notes from `permit sign`, one per operator [default: those signed with --share]
-    #[arg(value_name = "NOTE")]
-    notes: Vec<PathBuf>,
-}
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -129,57 +51,48 @@ impl View for AppliedPermit {
     }
 }
 
-pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
-    match verb {
-        Verb::Sign(args) => sign(*args, env),
-        Verb::Apply(args) => block_on(Box::pin(apply(&args, env))),
-    }
-}
-
-fn sign(args: SignArgs, env: &Env) -> CommandResult {
-    let context = env.context()?;
-    let signer = Signer::of(args.key.as_deref(), &context)?;
-    let charter = args.charter.or(context.charter);
-    let state =
-        args.state.map(|state| permit::verified_state(&state, charter.as_deref())).transpose()?;
-    let request = StartRequest {
-        origin: args.origin,
-        epoch: args.epoch,
-        cluster: args.cluster,
-        member: args.member,
-        decision: DecisionNumber::new(args.decision).ok(),
-        time: args.log_time,
-        ended: args.ended,
-        nonce: args.nonce,
+/// Answers a waiting gate's request with one operator's permit.
+pub(super) async fn sign(request: &StartRequest, args: &SignArgs, env: &Env) -> CommandResult {
+    let StartRequest { cluster, member, .. } = request;
+    let screen = Screen {
+        facts: vec![
+            ("permit", format!("{member} of {cluster} may start once without a fresh head")),
+            ("log", format!("{}, epoch {}", request.origin, request.epoch)),
+            ("known", format!("up to {}", env.printer.aside().time(request.time.get()))),
+            ("attestation", "no other member has been recovered alone".to_owned()),
+        ],
     };
-    let guard = env.guard(&signer)?;
-    let permit = guard.sign_permit(signer.inner(), &request, state.as_ref(), clock::now()?)?;
-    env.printer.say(format!(
-        "{} has signed a permit: {} of {} may start once without a fresh head",
-        signer.name(),
-        request.member,
-        request.cluster
-    ));
-    if args.share {
-        return block_on(Box::pin(async {
-            let topic = permit::topic(&request.cluster, &request.member);
-            Mailboxes::find(&env.session()?).await.post(&topic, &permit.to_bytes()).await?;
-            env.printer
-                .say("Once enough operators have signed, run `quorate permit apply` on its host.");
-            Ok(Exit::Ok)
-        }));
+    if args.dry_run {
+        return env.succeed(&screen);
     }
-    env.printer.raw(&permit.to_bytes())?;
+    let signer = args.signer(env)?;
+    let verified = |state: &Path| {
+        let charter = args.charter.clone().or(env.context()?.charter);
+        permit::verified_state(state, charter.as_deref())
+    };
+    let state = args.state.as_deref().map(verified).transpose()?;
+    args.review("permit", &screen, env)?;
+    let guard = env.guard(&signer)?;
+    let permit = guard.sign_permit(signer.inner(), request, state.as_ref(), clock::now()?)?;
+    env.printer.say(format!("{} has signed a permit for {member} of {cluster}", signer.name()));
+    if !args.outlet.share {
+        let out = args.outlet.out.as_deref().unwrap_or(Path::new(STANDARD));
+        return round::save(&mut Round::of(&permit, None)?, out, env);
+    }
+    let topic = permit::topic(cluster, member);
+    Mailboxes::find(&env.session()?).await.post(&topic, &permit.to_bytes()).await?;
+    let submit = shell::quorate("submit").option("--config", "AGENT_TOML");
+    env.printer.say(format!("Once enough operators have signed, run `{submit}` on its host."));
     Ok(Exit::Ok)
 }
 
-async fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
-    let config =
-        Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
-    let operators = if args.notes.is_empty() {
+/// Passes the permit in `copies`, or else the shared one, to the gate that waits on this host.
+pub(super) async fn submit(copies: &[Source], config: &Path, env: &Env) -> CommandResult {
+    let config = Config::load(config).map_err(|error| service::refused(config, &error))?;
+    let operators = if copies.is_empty() {
         permit::apply_shared(&config, env.options().timeout).await?
     } else {
-        permit::apply(&config, &args.notes)?
+        permit::offer(&config, Round::merge(copies, None)?.signed())?
     };
     let operators = operators.iter().map(ToString::to_string).collect();
     env.succeed(&AppliedPermit { member: config.member.to_string(), operators })
@@ -194,7 +107,7 @@ pub(super) fn request(
 ) -> Result<(), Refusal> {
     let request = gate.request_permit()?;
     let path = absolute_path(config);
-    let apply = ["quorate", "permit", "apply", "--config", &path];
+    let apply = ["quorate", "submit", "--config", &path];
     env.printer.say_lines(format!(
         "gate: {} waits{} for the coordinators, for peer statements or for a permit.\n\
          More than half of the operators and at least two, or with parties those of a quorum, each \
@@ -203,7 +116,7 @@ pub(super) fn request(
          Then, on this host:\n  {} {PERMIT_REQUEST_END}",
         config.member,
         limit.map(|limit| format!(" up to {} s", limit.as_secs())).unwrap_or_default(),
-        sign_command(&request),
+        shell::quorate("sign").argument(permit::request_word(&request)),
         shell::command(apply),
     ));
     Ok(())
@@ -232,21 +145,6 @@ pub(super) fn wait(
             decided => return decided,
         }
     }
-}
-
-fn sign_command(request: &StartRequest) -> String {
-    let flags = [
-        ("origin", request.origin.to_string()),
-        ("epoch", request.epoch.to_string()),
-        ("cluster", request.cluster.to_string()),
-        ("member", request.member.to_string()),
-        ("decision", request.decision.map_or(0, DecisionNumber::get).to_string()),
-        ("log-time", request.time.to_string()),
-        ("nonce", request.nonce.to_string()),
-    ];
-    let ended = request.ended.iter().map(|proposal| ("ended", proposal.to_string()));
-    let flags = flags.into_iter().chain(ended).map(|(flag, value)| format!("--{flag}={value}"));
-    shell::command(["quorate", "permit", "sign"].map(str::to_owned).into_iter().chain(flags))
 }
 
 fn absolute_path(config: &Config) -> String {

@@ -17,6 +17,7 @@ use quorate_proto::shell;
 
 use super::recover_declaration::{self, DeclarationArgs};
 use super::recover_settlement::{self, SettleArgs, SettlementArgs};
+use super::sign::SignArgs;
 use crate::args::{Confirmation, Wait};
 use crate::confirm::can_ask;
 use crate::env::{Env, block_on};
@@ -52,15 +53,6 @@ If only one member of an etcd cluster is on a surviving shared host, the plan al
 others dead and shows the data loss. It overrides the rules and budgets that would hold the
 declaration up, and abandons actions whose executors are lost. One signature covers all of it.")]
     Plan(PlanArgs),
-    /// Add an operator's signature to a plan; a key signs only one recovery of a log
-    #[command(after_help = "\
-Examples:
-  quorate recover sign recovery.plan
-  quorate recover sign recovery.plan --key ben.pem --confirm=example.org/prod
-
-By signing you attest that every other coordinator's host is powered off, or suspended by its own
-`recover collect`. A disconnected or paused host is not enough: it could go on cosigning.")]
-    Sign(SignArgs),
     /// Replace a survivor's store by that of a signed plan; safe to repeat after a crash
     #[command(after_help = "\
 Examples:
@@ -132,7 +124,7 @@ pub(crate) struct PlanArgs {
     /// Write the plan to this file
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Also sign it, as `recover sign` does
+    /// Also sign it, as `quorate sign` does
     #[arg(long)]
     sign: bool,
     #[command(flatten)]
@@ -143,20 +135,7 @@ pub(crate) struct PlanArgs {
     settlement: SettlementArgs,
 }
 
-/// Arguments of `recover sign`.
-#[derive(Debug, Args)]
-pub(crate) struct SignArgs {
-    /// The plan, which is updated in place
-    plan: PathBuf,
-    /// Attest yourself that the hosts which the plan lists as stays-off are powered off, and stay
-    /// off until the survivor has started; --confirm needs this for such a plan
-    #[arg(long)]
-    stays_off: bool,
-    #[command(flatten)]
-    signing: PlanSigningArgs,
-}
-
-/// The options of an operator who signs a plan.
+/// The options of an operator who signs a plan, or a permit that must not contradict one.
 #[derive(Debug, Args)]
 pub(super) struct PlanSigningArgs {
     /// The key to sign with [default: key.pem of the identity]
@@ -215,11 +194,6 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Collect(args) => collect(args, env),
         Verb::Plan(args) => plan(&args, env),
-        Verb::Sign(args) => {
-            let mut plan = IncarnationPlan::read(&args.plan)?;
-            sign(&mut plan, &args.signing, args.stays_off, env)?;
-            save(&mut plan, &args.plan, env)
-        }
         Verb::Apply(args) => apply(&args, env),
         Verb::Verify(args) => block_on(verify(&args, env)),
         Verb::Settle(args) => block_on(recover_settlement::settle(&args, env)),
@@ -286,10 +260,34 @@ fn sign(
     signer.sign(plan, env)
 }
 
+/// Signs the plan in the file at `path`.
+pub(super) fn sign_file(path: &Path, args: &SignArgs, env: &Env) -> CommandResult {
+    let mut plan = IncarnationPlan::read(path)?;
+    if args.dry_run {
+        return env.succeed(&PlanView::of(&plan));
+    }
+    if let Some(out) = &args.outlet.out {
+        // Before the guard records a signature that could not be saved.
+        plan.write(out)?;
+    }
+    sign(&mut plan, &args.signing, args.stays_off, env)?;
+    save(&mut plan, args.outlet.out.as_deref().unwrap_or(path), env)
+}
+
+/// Merges `copies` of a plan into the file `plan`, which the other survivors then need, and applies it.
+pub(super) fn submit(plan: &Path, copies: &[PathBuf], config: &Path, env: &Env) -> CommandResult {
+    for copy in copies.iter().filter(|copy| *copy != plan) {
+        IncarnationPlan::read(copy)?
+            .write(plan)
+            .map_err(|it| it.help("name copies of one plan"))?;
+    }
+    apply(&ApplyArgs { plan: plan.to_owned(), config: config.to_owned(), log: None }, env)
+}
+
 /// Writes the plan, and prints it with the next step.
 fn save(plan: &mut IncarnationPlan, path: &Path, env: &Env) -> CommandResult {
     plan.write(path)?;
-    let next = if plan.needs_signature() { "recover sign" } else { "recover apply" };
+    let next = if plan.needs_signature() { "sign" } else { "recover apply" };
     let next_steps = vec![shell::quorate(next).argument(path.display()).into()];
     env.printer.print(&Step { result: PlanView::of(plan), next_steps })?;
     if plan.needs_signature() {

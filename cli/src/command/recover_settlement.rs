@@ -82,7 +82,7 @@ pub(crate) struct SettleArgs {
     /// Sign with this operator's key and submit; repeat it for each operator
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
-    /// Write the amendment to this file, for `charter sign` and `charter amend`
+    /// Write the amendment to this file, for `quorate sign` and `quorate submit`
     #[arg(long, value_name = "FILE", conflicts_with = "keys")]
     out: Option<PathBuf>,
     #[command(flatten)]
@@ -131,10 +131,9 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
     let next_steps = match &args.out {
         Some(out) => {
             files::create(out, next.text().as_bytes())?;
-            let sign = shell::quorate("charter sign").argument(out.display());
-            let amend = shell::quorate("charter amend").option("--note", "FIRST.note");
-            let sign = format!("{} > NAME.note", sign.option("--key", "KEY"));
-            vec![sign, amend.option("--note", "SECOND.note").into()]
+            ["sign", "submit"]
+                .map(|verb| shell::quorate(verb).argument(out.display()).into())
+                .to_vec()
         }
         None => vec![
             format!("{} --key FIRST_KEY --key SECOND_KEY", args.sources.command()),

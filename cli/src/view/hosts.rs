@@ -50,9 +50,7 @@ fn permit_steps(report: &HostReport, is_agent: bool) -> Vec<String> {
         let sign = shell::quorate("hosts permit").option("--origin", &report.origin);
         let sign = sign.option("--nonce", &report.nonce);
         steps.push(format!("if no coordinator runs, each of them saves the output of: {sign}"));
-        steps.push(
-            "then, on this host: quorate hosts apply --config AGENT_TOML NOTE NOTE".to_owned(),
-        );
+        steps.push("then, on this host: quorate submit --config AGENT_TOML NOTE NOTE".to_owned());
     }
     steps
 }

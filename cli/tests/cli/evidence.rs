@@ -189,16 +189,16 @@ fn another_value(line: &str) -> Option<String> {
 fn the_log_judges_across_charters(site: &Site, file: &Path) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("cli/ lies in the root");
     let playbook = root.join("deploy/playbooks/s35-node-crash.toml");
-    let next = site.quorate(&["charter", "next", "--playbook", text(&playbook)]).good();
+    let next = site.quorate(&["charter", "show", "--next", "--playbook", text(&playbook)]).good();
     let next = site.write("next.charter", next);
     let note = |name: &str| {
         let key = site.prod().join("operators").join(name).join("key.pem");
-        let note = quorate(&["charter", "sign", "--key", text(&key), text(&next)]).good();
+        let note = quorate(&["sign", "--out", "-", "--key", text(&key), text(&next)]).good();
         site.write(&format!("{name}.note"), note)
     };
     let (ana, ben) = (note("ana"), note("ben"));
-    let both = ["--note", text(&ana), "--note", text(&ben), "--confirm=example.org/prod"];
-    let amended = site.json(&[&["charter", "amend"][..], &both].concat());
+    let both = [text(&ana), text(&ben), "--confirm=example.org/prod"];
+    let amended = site.json(&[&["submit"][..], &both].concat());
     assert_eq!(amended["charter"]["epoch"], "2", "{amended}");
     site.wait("the amendment in the log", |site| {
         let charters = site.json(&["log", "entries", "--kind", "charter"]);

@@ -38,7 +38,7 @@ impl Site {
         let notes: Vec<PathBuf> = ["ana", "ben"]
             .map(|name| {
                 let key = self.prod().join("operators").join(name).join("key.pem");
-                let signed = quorate(&["vote", "sign", "--key", text(&key), text(&proposal)]);
+                let signed = quorate(&["sign", "--key", text(&key), text(&proposal)]);
                 let note = self.file(&format!("{name}.note"));
                 fs::write(&note, signed.good()).expect("written");
                 note
@@ -170,7 +170,7 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
     assert_eq!(busy.code, Some(7), "{}{}", busy.out, busy.err);
     // A charter of the same epoch, and one with too few operators, are refused.
     let charter = deployment.prod().join("charter.leaf");
-    refused(&["charter", "amend", "--note", text(&charter), "--dry-run"], 7, "EPOCH_MISMATCH");
+    refused(&["submit", text(&charter), "--dry-run"], 7, "EPOCH_MISMATCH");
 }
 
 #[test]
@@ -220,11 +220,12 @@ fn ending_another_operators_pause_takes_two_operators() {
     let alone = deployment.quorate(&[&resume[..], &["-o", "json"]].concat());
     let error = alone.refused(8, "ROLE_NOT_ALLOWED");
     assert!(error.to_string().contains("two operators together"), "{error}");
-    let note = deployment.file("ben.note");
-    fs::write(&note, deployment.quorate(&[&resume[..], &["--print"]].concat()).good())
-        .expect("written");
-    let text = text(&note);
-    deployment.json(&["automation", "resume", "--note", text, "--context", "chen"]);
+    let shared = deployment.json(&[&resume[..], &["--share"]].concat());
+    assert_eq!(shared["missing"]["candidates"], serde_json::json!(["ana", "chen"]), "{shared}");
+    let id = shared["id"].as_str().expect("an id");
+    assert_eq!(deployment.json(&["sign", id, "--dry-run"])["signers"], "ben");
+    assert!(deployment.json(&["status"]).to_string().contains("CHG-1"));
+    deployment.json(&["sign", id, "--context", "chen"]);
     let status = deployment.json(&["status"]);
     assert!(!status.to_string().contains("CHG-1"), "{status}");
 }
@@ -261,17 +262,17 @@ fn a_coordinator_joins_by_the_operators_charter_and_by_nothing_else() {
     fs::write(&next, charter).expect("written");
     let sign = |name: &str| {
         let key = deployment.prod().join("operators").join(name).join("key.pem");
-        let note = quorate(&["charter", "sign", "--key", text(&key), text(&next)]).good();
+        let note = quorate(&["sign", "--out", "-", "--key", text(&key), text(&next)]).good();
         let path = deployment.file(&format!("{name}.note"));
         fs::write(&path, note).expect("written");
         path
     };
     let (ana, ben) = (sign("ana"), sign("ben"));
-    let one =
-        ["charter", "amend", "--note", text(&ana), "--confirm=example.org/prod", "-o", "json"];
+    let one = ["submit", text(&ana), "--confirm=example.org/prod", "-o", "json"];
     let alone = deployment.quorate(&one);
     assert!(alone.code != Some(0), "one operator of three amended the charter: {}", alone.out);
-    let both = ["charter", "amend", "--note", text(&ana), "--note", text(&ben)];
+    assert!(alone.err.contains("1 more operator (ben or chen)"), "{}", alone.err);
+    let both = ["submit", text(&ana), text(&ben)];
     let refused = deployment.quorate(&[&both[..], &["-o", "json"]].concat());
     refused.refused(6, "NOT_CONFIRMED");
     let view = deployment.json(&[&both[..], &["--confirm=example.org/prod"]].concat());

@@ -16,6 +16,7 @@ mod parties;
 mod run;
 mod saved;
 mod secrets;
+mod sign;
 mod support;
 mod test_hosts;
 mod up;

@@ -9,7 +9,7 @@ use quorate_harness::ports;
 
 use crate::support::{command, example, quorate, text};
 
-fn init(directory: &Path) -> PathBuf {
+pub(crate) fn init(directory: &Path) -> PathBuf {
     init_at(directory, ports::block(14))
 }
 
@@ -108,7 +108,7 @@ fn init_refuses_invalid_options_and_leaves_no_files() {
 
 /// A vote on the example's proposal, signed offline.
 fn sign(key: &Path, proposal: &Path, more: &[&str]) -> crate::support::RunOutput {
-    let arguments = ["vote", "sign", "--key", text(key), text(proposal), "-o", "json"];
+    let arguments = ["sign", "--key", text(key), text(proposal), "-o", "json"];
     quorate(&[&arguments[..], more].concat())
 }
 
@@ -130,7 +130,7 @@ fn a_vote_signed_offline_is_a_note_and_the_other_verdict_is_never_signed() {
     let error = sign(&key, &proposal, &["--reject"]).refused(7, "WOULD_EQUIVOCATE");
     let words = error["message"].as_str().unwrap_or_default();
     assert!(words.contains("has already signed APPROVE on sha256:"), "{error}");
-    let refused = quorate(&["vote", "sign", "--reject", "--key", text(&key), text(&proposal)]);
+    let refused = quorate(&["sign", "--reject", "--key", text(&key), text(&proposal)]);
     assert!(!refused.err.contains("operator/ana"), "nothing was signed: {}", refused.err);
     let text = fs::read_to_string(&proposal).expect("a text");
     fs::write(&proposal, text.replace("kind ban-peer", "kind  ban-peer")).expect("written");
@@ -173,7 +173,7 @@ fn operators_sign_one_charter_one_after_the_other() {
     let mut from = next;
     for (at, name) in ["ana", "ben"].into_iter().enumerate() {
         let key = prod.join("operators").join(name).join("key.pem");
-        let note = quorate(&["charter", "sign", "--key", text(&key), text(&from)]).good();
+        let note = quorate(&["sign", "--out", "-", "--key", text(&key), text(&from)]).good();
         assert_eq!(note.matches("\n— example.org/prod/operator/").count(), at + 1, "{note}");
         from = directory.path().join(format!("{name}.note"));
         fs::write(&from, note).expect("written");

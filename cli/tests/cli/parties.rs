@@ -11,7 +11,8 @@ const OPERATORS: [&str; 4] = ["ana", "ben", "chen", "dara"];
 /// Gives each operator a party of that name. The member n3 is chen's, and dara owns no member.
 fn four_parties() -> Site {
     let site = Site::with_options(&["--operators", &OPERATORS.join(",")]);
-    let mut next = Charter::parse(&site.quorate(&["charter", "next"]).good()).expect("a charter");
+    let mut next =
+        Charter::parse(&site.quorate(&["charter", "show", "--next"]).good()).expect("a charter");
     next.set_parties();
     for (at, name) in OPERATORS.into_iter().enumerate() {
         let party = name.parse().expect("a party");
@@ -22,11 +23,11 @@ fn four_parties() -> Site {
         next.operator[at].domain = Some(party);
     }
     site.write("next.txt", next.text());
-    let mut amend = vec!["charter", "amend", "--confirm=example.org/prod"];
+    let mut amend = vec!["submit", "--confirm=example.org/prod"];
     for who in ["ana", "ben", "chen"] {
         let key = format!("prod/operators/{who}/key.pem");
-        site.write(who, site.by(who, &["charter", "sign", "--key", &key, "next.txt"]).good());
-        amend.extend(["--note", who]);
+        site.write(who, site.by(who, &["sign", "--out", "-", "--key", &key, "next.txt"]).good());
+        amend.push(who);
     }
     site.by("ana", &amend).good();
     site
@@ -58,11 +59,11 @@ fn commands_count_parties_and_say_how_many_are_missing() {
 
     let first = ["override", "sign", "--rule", "pause", "--proposal", id, "--reason", "urgent"];
     assert_says(&site.by("ana", &first), false, "1 of 3 parties");
-    site.write("1.note", site.by("ana", &[&first[..], &["--print"]].concat()).good());
-    let second = site.by("ben", &["override", "sign", "--note", "1.note", "--print"]);
-    assert_says(&second, true, "2 of 3 parties");
-    site.write("2.note", second.out);
-    site.by("dara", &["override", "sign", "--note", "2.note", "--dry-run"]).good();
+    site.by("ana", &[&first[..], &["--out", "1.note"]].concat()).good();
+    assert_says(&site.by("ben", &["sign", "1.note"]), true, "1 more party (chen or dara)");
+    assert_says(&site.by("ben", &["submit", "1.note"]), false, "2 of 3 parties");
+    site.by("dara", &["sign", "1.note"]).good();
+    site.by("dara", &["submit", "1.note", "--dry-run"]).good();
 
     assert_says(&veto("dara", "no need"), true, "by ben: not now; by dara: no need");
     let ended = site.json(&["proposal", "show", id]);
@@ -71,8 +72,10 @@ fn commands_count_parties_and_say_how_many_are_missing() {
     let reset = site.by("ana", &["budget", "reset", "member:n1", "--reason", "repaired"]);
     assert_says(&reset, false, "1 of 2 parties");
     let file = reset.err.split_whitespace().find(|it| it.starts_with("act-")).expect("a file");
-    assert_says(&site.by("ana", &["automation", "cosign", file]), false, "1 of 2 parties");
-    let cosigned = site.by("ben", &["automation", "cosign", file, "-o", "json"]).good();
+    site.by("ana", &["sign", file]).good();
+    assert_says(&site.by("ana", &["submit", file]), false, "1 of 2 parties");
+    assert_says(&site.by("ben", &["sign", file]), true, "repaired");
+    let cosigned = site.by("ben", &["submit", file, "-o", "json"]).good();
     let cosigned: serde_json::Value = serde_json::from_str(&cosigned).expect("JSON");
     site.certified(cosigned["leafIndex"].as_str().expect("a leaf"));
     site.verified(&site.export(), &[]);

@@ -38,7 +38,7 @@ fn saving_a_charter_differently_does_not_change_what_is_signed() {
     let sign = |bytes: &[u8], operator: &str| {
         let (file, key) = (prod.join("input"), prod.join(format!("operators/{operator}/key.pem")));
         fs::write(&file, bytes).expect("written");
-        quorate(&["charter", "sign", "--key", text(&key), text(&file)]).good()
+        quorate(&["sign", "--out", "-", "--key", text(&key), text(&file)]).good()
     };
     let leaf = fs::read_to_string(prod.join("charter.leaf")).expect("read");
     let bare = format!("{}\n", leaf.split_once("\n\n").expect("a note").0);

@@ -34,7 +34,7 @@ impl Deployment {
         written.unwrap_or_else(|error| panic!("{error}"));
         let mut this = Self { coordinators: Vec::new(), launcher, port };
         this.coordinators = ["1", "2", "3"].map(|id| this.run(&[], "coordinator", id)).into();
-        let answers = || this.quorate(&["charter", "next"]).status.success();
+        let answers = || this.quorate(&["charter", "show", "--next"]).status.success();
         wait_until("the coordinators answer", TIMEOUT, answers);
         this
     }
@@ -61,7 +61,7 @@ impl Deployment {
         let started = hosts.iter().zip(1_u8..);
         let started = started.map(|(host, id)| this.run(&host.2, "coordinator", &id.to_string()));
         this.coordinators = started.collect();
-        let answers = || this.quorate(&["charter", "next"]).status.success();
+        let answers = || this.quorate(&["charter", "show", "--next"]).status.success();
         wait_until("the coordinators answer", TIMEOUT, answers);
         this
     }

@@ -13,8 +13,7 @@ export QUORATE_CONFIG=prod/config.toml
 quorate charter show --file prod/charter.leaf --text |
   sed -E '/^(max-age|rule \* grace|class \* irreversible) /s/ 60000( |$)/ 8000\1/' > short.note
 for who in ana ben chen; do
-  quorate charter sign --key prod/operators/$who/key.pem short.note > signed.note
-  mv signed.note short.note
+  quorate sign short.note --key prod/operators/$who/key.pem
 done
 for leaf in prod/charter.leaf prod/*/charter.leaf; do cp short.note $leaf; done
 boot() {
@@ -97,7 +96,7 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
     let expected = [
         "or `quorate recover collect --out survivor.collection` on a surviving",
         "  quorate recover plan survivor.collection --out recovery.plan --sign\n",
-        "  quorate recover sign recovery.plan\n",
+        "  quorate sign recovery.plan\n",
         "  quorate recover apply recovery.plan\n",
         "  quorate recover verify recovery.plan --wait\n",
         "the data loss would be 5+unknown, and the plan accepts 4",
@@ -168,7 +167,7 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     assert_eq!(declaration["loss"], "unknown", "the lost members may have taken later writes");
     assert_eq!(declaration["acceptedLoss"], "9+unknown");
     assert_eq!(declaration["approvedBy"], json!([]));
-    assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate recover sign "));
+    assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate sign "));
     assert_eq!(declaration["warnings"], json!([]));
     let bumped = &replan(&["--param", "bump-revision=1000"])["declarations"][0];
     assert!(bumped["params"].to_string().contains("bump-revision 1000"), "{bumped}");

@@ -149,7 +149,7 @@ async fn only_its_own_operator_restarts_an_organisations_member() {
 async fn an_amendment_alone_replaces_an_authority_and_none_issues_another_partys_names() {
     let (mut deployment, authorities) = start().await;
     let is_admitted = |deployment: &Deployment, operator: &str| {
-        run(deployment, operator, &["charter", "next", "--timeout", "3s"]).0
+        run(deployment, operator, &["charter", "show", "--next", "--timeout", "3s"]).0
     };
     wait::until_true("o4 is admitted", WITHIN, || is_admitted(&deployment, "o4")).await;
     certify(&deployment, &authorities[1], (Role::Operator, "o3"));
@@ -163,10 +163,10 @@ async fn an_amendment_alone_replaces_an_authority_and_none_issues_another_partys
     let note = deployment.root.join("next.note");
     fs::write(&note, signed(&deployment, next).to_bytes()).expect("written");
     let (note, confirm) = (note.display().to_string(), format!("--confirm={}", deployment.network));
-    let amend = ["charter", "amend", "--note", &note, &confirm];
+    let amend = ["submit", &note, &confirm];
     wait::until_true("the amendment is in force", WITHIN, || {
         drop(deployment.quorate("o2", &amend));
-        run(&deployment, "o2", &["charter", "next"]).1.contains("\nepoch 3\n")
+        run(&deployment, "o2", &["charter", "show", "--next"]).1.contains("\nepoch 3\n")
     })
     .await;
     wait::until_true("the former authority admits nobody", WITHIN, || {

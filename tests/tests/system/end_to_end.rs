@@ -159,12 +159,12 @@ async fn a_vote_signed_offline_counts_when_another_operator_submits_it() {
     for id in ["o2", "o3"] {
         let key = deployment.root.join("operators").join(id).join("key.pem");
         let (text, key) = (text.display().to_string(), key.display().to_string());
-        let note = quorate_tests::binary::stdout_of(&["vote", "sign", "--key", &key, &text], None);
+        let note = quorate_tests::binary::stdout_of(&["sign", "--key", &key, &text], None);
         let file = deployment.root.join(format!("{id}.note"));
         std::fs::write(&file, note).expect("the note is carried back");
         notes.push(file.display().to_string());
         // The guard beside the key: the other verdict is never signed.
-        let other = ["vote", "sign", "--reject", "--key", &key, &text];
+        let other = ["sign", "--reject", "--key", &key, &text];
         let refused = quorate_tests::binary::run(&other, None);
         assert_ne!(code_of(refused.status), 0, "{id} signed two verdicts");
         assert!(refused.stdout.is_empty(), "a refused vote leaves no note");

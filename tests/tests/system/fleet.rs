@@ -65,7 +65,8 @@ fn refound(deployment: &mut Deployment, change: impl FnOnce(&mut Charter)) {
 }
 
 fn next(deployment: &Deployment) -> Charter {
-    let text = String::from_utf8(deployment.stdout("o1", &["charter", "next"])).expect("a text");
+    let text =
+        String::from_utf8(deployment.stdout("o1", &["charter", "show", "--next"])).expect("a text");
     Charter::parse(&text).expect("a charter")
 }
 
@@ -81,11 +82,12 @@ fn amend(deployment: &mut Deployment, charter: Charter) -> Result<(), Output> {
     let mut note = file(deployment, "next.charter", charter.text());
     for id in ["o1", "o2"] {
         let key = deployment.root.join("operators").join(id).join("key.pem").display().to_string();
-        let output = succeeds(deployment.quorate(id, &["charter", "sign", "--key", &key, &note]))?;
+        let output =
+            succeeds(deployment.quorate(id, &["sign", "--out", "-", "--key", &key, &note]))?;
         note = file(deployment, &format!("{id}.note"), output.stdout);
     }
     let confirm = format!("--confirm={}", deployment.network);
-    let arguments = ["charter", "amend", "--note", &note, &confirm, "--timeout", "60s"];
+    let arguments = ["submit", &note, &confirm, "--timeout", "60s"];
     succeeds(deployment.quorate("o1", &arguments))?;
     deployment.charter.statement = charter;
     Ok(())

@@ -39,7 +39,7 @@ pub(super) async fn time(
         "agent list",
         "budget show",
         "charter show",
-        "charter settings",
+        "charter show --settings",
         "decision list",
         "draft list",
         "incident list",

@@ -307,7 +307,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
         // Some plans must be read before they are signed, which takes a second command.
         let is_unsigned = printed::is(printed, "recover plan") && !output.is_success();
-        let sign = printed::find(&output.stderr, "recover sign").filter(|_| is_unsigned);
+        let sign = printed::find(&output.stderr, "sign").filter(|_| is_unsigned);
         sign.map(str::to_owned).map_or(output, |sign| self.run(host, &sign, limit))
     }
 

@@ -72,6 +72,18 @@ impl Review {
         Self { changes, recovery_waits, rules: rules::changes(old, new), warnings }
     }
 
+    /// Lists every value and key of a first charter, and all its risks.
+    pub fn of_first(charter: &Charter, playbooks: &[Playbook]) -> Self {
+        let risks = risks(charter, playbooks).into_iter();
+        let risks = risks.filter(|risk| !matches!(risk.kind, RiskKind::Unchecked));
+        Self {
+            changes: differences(&BTreeMap::new(), &values(charter)),
+            recovery_waits: Vec::new(),
+            rules: Vec::new(),
+            warnings: risks.map(|risk| format!("{}; {}", risk.message, risk.fix)).collect(),
+        }
+    }
+
     /// Formats the changes and the warnings, one per line.
     pub fn lines(&self) -> Vec<String> {
         let width = self.changes.iter().map(|change| change.name.len()).max().unwrap_or(0);

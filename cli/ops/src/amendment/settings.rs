@@ -14,7 +14,7 @@ use crate::failure::Failure;
 
 /// The value that removes an optional line.
 const UNSET: &str = "unset";
-const LIST: &str = "`quorate charter settings` lists the names and their values";
+const LIST: &str = "`quorate charter show --settings` lists the names and their values";
 
 /// A named value of a charter.
 #[derive(Debug, Clone, Serialize)]

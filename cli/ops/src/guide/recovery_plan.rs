@@ -47,7 +47,7 @@ pub fn check_unread(
     path: &Path,
     console: &dyn Console,
 ) -> Result<(), Failure> {
-    let sign = shell::quorate("recover sign").argument(path.display());
+    let sign = shell::quorate("sign").argument(path.display());
     plan.check_unread(pinned(console)?.as_ref())
         .map_err(|it| it.help(format!("the plan is saved; read and sign it with `{sign}`")))
 }

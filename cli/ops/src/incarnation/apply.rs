@@ -94,7 +94,7 @@ fn check(plan: &IncarnationPlan, host: &Host) -> Result<(), Failure> {
     if missing > 0 {
         let unit = if plan.charter().has_parties() { "party(ies)" } else { "operator(s)" };
         return Err(refused(format!("the plan needs the signatures of {missing} more {unit}"))
-            .help("each of them runs `quorate recover sign PLAN`"));
+            .help("each of them runs `quorate sign PLAN`"));
     }
     if !plan.charter().coordinator.contains(host.signer.vkey()) {
         return Err(refused(format!("coordinator {id} with this key is not in the plan"))

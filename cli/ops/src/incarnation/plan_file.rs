@@ -11,7 +11,7 @@ use quorate_attest::incarnation::Release;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::IncarnationStatement;
-use quorate_attest::quorum::{Electorate, coordinator_threshold};
+use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
@@ -27,10 +27,12 @@ use super::settled::is_derived;
 use super::survivors::Fate;
 use crate::amendment::rules;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
+use crate::proposal::ballot::Ballot;
 use crate::proposal::bundle::Bundle;
 use crate::proposal::former;
 use crate::proposal::last_known::LastKnown;
+use crate::round::lacking_majority;
+use crate::round::note::{self, is_same_key, join, to_text};
 use crate::signing::Signer;
 
 const FORMAT: &str = "quorate-recovery-plan/v3";
@@ -320,14 +322,7 @@ impl IncarnationPlan {
 
     /// Returns the number of operators who still have to sign, for the kept charter and the new one.
     pub fn missing_signatures(&self) -> u32 {
-        let none = BTreeSet::new();
-        let missing = |charter: &Charter| {
-            Electorate::of_charter(charter).map_or(u32::MAX, |electorate| {
-                let tally = electorate.tally(&self.signers_in(charter), &none, &none);
-                let operators = tally.operators_need.saturating_sub(tally.operators_have);
-                tally.need.saturating_sub(tally.have).max(operators)
-            })
-        };
+        let missing = |charter: &Charter| lacking_majority(charter, &self.signers_in(charter));
         missing(&self.previous).max(missing(self.charter()))
     }
 
@@ -457,7 +452,7 @@ pub(super) fn conflict(error: GuardError) -> Failure {
 
 /// Parses a statement, and verifies that each signature is by an operator of one of `charters`.
 fn from_text<S: Statement>(text: &str, charters: [&Charter; 2]) -> Result<Signed<S>, String> {
-    let signed = ballot::from_text::<S>(text)?;
+    let signed = note::from_text::<S>(text)?;
     if !signed.lines.is_empty() {
         let verified = signed.verify_strict(Signatures::Verify, |line| {
             charters.into_iter().find_map(|charter| charter.full_operator_of_line(line))

@@ -215,7 +215,7 @@ impl IncarnationPlan {
             && differences.any(|it| is_operator(&it.subject) && !it.kept && it.by.len() < 2)
         {
             return Err(Failure::usage("the plan adds an operator's key, on one agent's word")
-                .help("the plan is saved; read and sign it with `quorate recover sign`"));
+                .help("the plan is saved; read and sign it with `quorate sign PLAN`"));
         }
         Ok(())
     }

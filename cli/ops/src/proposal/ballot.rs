@@ -2,7 +2,6 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
-use quorate_attest::note::SignatureLine;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
@@ -17,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::fetch;
 use crate::clock;
 use crate::failure::Failure;
+use crate::round::note::{join, parse_note, to_text};
 use crate::session::Session;
 use crate::signing::Signer;
 
@@ -52,38 +52,6 @@ impl TryFrom<Stored> for Ballot {
             votes: stored.votes.as_deref().map(parse_note).transpose()?,
         })
     }
-}
-
-/// Returns the note, or the bare text of a statement that nobody has signed.
-pub(crate) fn to_text<S: Statement>(signed: &Signed<S>) -> String {
-    if signed.lines.is_empty() {
-        return signed.statement.text();
-    }
-    String::from_utf8_lossy(&signed.to_bytes()).into_owned()
-}
-
-/// Parses what [`to_text`] wrote, and verifies nothing.
-pub(crate) fn from_text<S: Statement>(text: &str) -> Result<Signed<S>, String> {
-    if text.contains("\n\n") {
-        return parse_note(text);
-    }
-    let statement = S::parse(text).map_err(|error| format!("{}: {error}", S::FIRST_LINE))?;
-    Ok(Signed::new(statement, Vec::new()))
-}
-
-pub(super) fn parse_note<S: Statement>(text: &str) -> Result<Signed<S>, String> {
-    Signed::parse(text.as_bytes()).map_err(|error| format!("{}: {error}", S::FIRST_LINE))
-}
-
-/// Adds the signatures of keys that have not signed `own`.
-pub(crate) fn join<S: Statement + Clone>(own: &mut Signed<S>, other: &Signed<S>) {
-    let new = other.lines.iter().filter(|line| !own.lines.iter().any(|it| is_same_key(it, line)));
-    let lines = own.lines.iter().chain(new).cloned().collect();
-    *own = Signed::new(own.statement.clone(), lines);
-}
-
-pub(crate) fn is_same_key(one: &SignatureLine, other: &SignatureLine) -> bool {
-    (&one.name, one.key_id) == (&other.name, other.key_id)
 }
 
 impl Ballot {

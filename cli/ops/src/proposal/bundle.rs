@@ -30,7 +30,7 @@ use quorate_proto::pb::v1::{self as pb, SubmitOverrideRequest};
 use quorate_systems as systems;
 use serde::{Deserialize, Serialize};
 
-use super::ballot::{self, Ballot, from_text, parse_note, to_text};
+use super::ballot::{self, Ballot};
 use super::declare::{DeclareOptions, add_default_method};
 use super::last_known::LastKnown;
 use super::overrides::Overrides;
@@ -39,6 +39,7 @@ use super::{Draft, open_draft};
 use crate::clock;
 use crate::deployment::any_of;
 use crate::failure::Failure;
+use crate::round::note::{from_text, parse_note, to_text};
 use crate::session::Session;
 use crate::signing::Signer;
 
@@ -461,9 +462,8 @@ impl Bundle {
                     let rule = &signed.statement.rule;
                     let message =
                         format!("the plan's override of {rule} needs {needed} operator(s)");
-                    return Err(Failure::known(ErrorCode::RoleNotAllowed, message).help(
-                        "each of them runs `quorate recover sign PLAN`; then repeat this command",
-                    ));
+                    return Err(Failure::known(ErrorCode::RoleNotAllowed, message)
+                        .help("each of them runs `quorate sign PLAN`; then repeat this command"));
                 }
                 let request =
                     SubmitOverrideRequest { note: signed.to_bytes(), ..Default::default() };

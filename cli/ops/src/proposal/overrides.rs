@@ -13,8 +13,8 @@ use quorate_attest::operator_statement::Override;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
 
-use super::ballot::join;
 use crate::failure::Failure;
+use crate::round::note::join;
 use crate::signing::Signer;
 
 /// The time between two expiries. A submitted override lasts almost this long, or longer.
@@ -81,11 +81,7 @@ impl Overrides {
 
     /// Adds the signatures of another copy.
     pub(super) fn merge(&mut self, other: &Self) {
-        for (own, theirs) in self.0.iter_mut().zip(&other.0) {
-            if own.statement == theirs.statement {
-                join(own, theirs);
-            }
-        }
+        self.0.iter_mut().zip(&other.0).for_each(|(own, theirs)| join(own, theirs));
     }
 
     /// Returns, for each rule, the override that applies at `now` and lasts longest.

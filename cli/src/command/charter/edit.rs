@@ -1,29 +1,22 @@
-//! `quorate charter settings` and `quorate charter set`.
+//! The charter's named settings, and the options of every command that drafts an amendment.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::charter::Charter;
-use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_ops::amendment::{self, Review, Setting};
+use quorate_ops::amendment::{self, Setting};
 use quorate_ops::failure::Failure;
+use quorate_ops::round::Round;
+use quorate_proto::pb::v1::Expectations;
 use serde::Serialize;
 
 use super::review::{self, ReviewedResult};
-use super::shared::sign_and_pass_on;
-use super::{Submission, base, signed_by, submit};
+use super::signing::{pass_on, sign};
+use super::{Submission, base, submit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View, items};
-
-/// Arguments of `charter settings`.
-#[derive(Debug, Args)]
-pub(crate) struct SettingsArgs {
-    /// Read the charter, signed or not, from this file instead of the coordinators
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
-}
 
 /// Arguments of `charter set`.
 #[derive(Debug, Args)]
@@ -44,7 +37,7 @@ pub(crate) struct DraftArgs {
     /// Sign with this operator's key and submit; repeat it for each operator
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
-    /// Sign with your own key, and leave the amendment with the coordinators for `charter approve`
+    /// Sign with your own key, and leave the amendment with the coordinators for `quorate sign`
     #[arg(long)]
     share: bool,
     #[command(flatten)]
@@ -83,8 +76,8 @@ impl View for Draft {
     }
 }
 
-pub(super) async fn settings(args: &SettingsArgs, env: &Env) -> CommandResult {
-    let charter = base(args.file.as_deref(), env).await?;
+pub(super) async fn settings(file: Option<&Path>, env: &Env) -> CommandResult {
+    let charter = base(file, env).await?;
     let (epoch, settings) = (charter.epoch.to_string(), amendment::settings(&charter));
     env.succeed(&Settings { epoch, settings })
 }
@@ -111,22 +104,26 @@ impl DraftArgs {
     ) -> CommandResult {
         let old = base(self.file.as_deref(), env).await?;
         let draft = change(&old)?;
-        if self.share {
-            let next = Signed::new(draft, Vec::new());
-            return Box::pin(sign_and_pass_on(&old, next, &self.keys, &self.submission, env)).await;
+        if self.share || !self.keys.is_empty() {
+            let mut round = Round::new(draft, Some(&old));
+            if self.share {
+                return Box::pin(pass_on(&old, round, &self.keys, &self.submission, env)).await;
+            }
+            sign(&mut round, &self.keys, env)?;
+            return submit(round.signed(), &self.submission, None, env).await;
         }
-        if !self.keys.is_empty() {
-            let signed = signed_by(draft, &self.keys)?;
-            Review::check_owners_signed(&old, &signed)?;
-            return submit(&signed, &self.submission, None, env).await;
+        let Submission { mutation, expect, .. } = &self.submission;
+        if mutation.request_id.is_some() || expect.message(None) != Expectations::default() {
+            return Err(Failure::usage("a draft takes no --request-id and no --expect option")
+                .help("give them to `quorate submit`"));
         }
         let playbooks = review::playbooks(&self.submission.playbooks, &draft)?;
         let review = Some(review::show(&old, &draft, &playbooks, env));
         env.printer.print(&ReviewedResult { result: Draft { text: draft.text() }, review })?;
         env.printer.explain(
-        "This draft is not in force. Save it, have operators run `quorate charter sign`, then run \
-         `quorate charter amend`. With --share, nobody has to copy a file.",
-    );
+            "This draft is not in force. Save it, have operators run `quorate sign FILE`, then run \
+             `quorate submit FILE`. With --share, nobody has to copy a file.",
+        );
         Ok(Exit::Ok)
     }
 }

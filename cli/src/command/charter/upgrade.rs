@@ -6,17 +6,18 @@ use clap::Args;
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::ClusterId;
 use quorate_attest::shell;
-use quorate_attest::signed::Signed;
 use quorate_ops::amendment::{Review, failing_over};
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::console::Console as _;
 use quorate_ops::mailbox::Mailboxes;
+use quorate_ops::round::Round;
 use quorate_ops::upgrade::{self, Lagging};
 use serde::Serialize;
 
 use super::Submission;
 use super::review;
-use super::shared::{self, Progress};
+use super::signing::{self, Progress};
+use crate::command::round;
 use crate::env::Env;
 use crate::exit::CommandResult;
 use crate::output::{Paper, View};
@@ -44,6 +45,9 @@ pub(crate) struct UpgradeArgs {
     /// The key to sign with; repeat it for several operators [default: key.pem of the identity]
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
+    /// Only write the draft to this file, for `quorate sign` with keys that are offline
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["keys", "dry_run", "request_id", "Expect"])]
+    out: Option<PathBuf>,
     #[command(flatten)]
     submission: Submission,
 }
@@ -135,11 +139,15 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
     view.review = Some(Review::of(&old, &draft, &[]));
     view.lost = lost.iter().map(|it| it.name.clone()).collect();
 
-    let shared = shared::fetch(&Mailboxes::find(&session).await, &old, draft.id(), env).await?;
-    let next = shared.unwrap_or_else(|| Signed::new(draft, Vec::new()));
-    match Box::pin(shared::advance(&old, next, &args.keys, &args.submission, env)).await? {
+    let mut round = Round::new(draft, Some(&old));
+    if let Some(path) = &args.out {
+        super::explain(&old, round.text(), env);
+        return round::save(&mut round, path, env);
+    }
+    round.fetch(&Mailboxes::find(&session).await).await?;
+    match Box::pin(signing::advance(&old, &mut round, &args.keys, &args.submission, env)).await? {
         Progress::Shown => {}
-        Progress::Shared(signed) => {
+        Progress::Shared => {
             let mut command = shell::quorate("upgrade");
             if !lost.is_empty() {
                 command = command.option("--lost", upgrade::names(&lost));
@@ -148,11 +156,11 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
                 command = command.option(ALLOW_LOSS, cluster);
             }
             (view.state, view.next) = (State::Shared, Some(command.into()));
-            view.signed_by = shared::signers(&signed);
+            view.signed_by = round.signers();
         }
-        Progress::InForce(signed, answer) => {
+        Progress::InForce(answer) => {
             (view.state, view.ended_proposals) = (State::Upgraded, answer.ended_proposals);
-            view.signed_by = shared::signers(&signed);
+            view.signed_by = round.signers();
         }
     }
     env.succeed(&view)

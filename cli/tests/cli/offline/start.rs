@@ -172,7 +172,7 @@ fn resize(path: &Path, length: u64) {
 }
 
 fn vote(mut command: Command, key: &Path, proposal: &Path, more: &[&str]) -> RunOutput {
-    command.args(["vote", "sign", "--key", text(key), text(proposal), "-o", "json"]).args(more);
+    command.args(["sign", "--key", text(key), text(proposal), "-o", "json"]).args(more);
     command.output().expect("it runs").into()
 }
 

@@ -36,14 +36,17 @@ fn pasted(directory: &Path, line: &str) -> Vec<String> {
 
 /// Puts the next charter in force, with each line passed through `edit`.
 fn amend(site: &Site, edit: impl Fn(&str) -> String) {
-    let next = site.quorate(&["charter", "next"]).good();
+    let next = site.quorate(&["charter", "show", "--next"]).good();
     let next = site.write("next.txt", next.lines().map(|it| edit(it) + "\n").collect::<String>());
     let [ana, ben] = ["ana", "ben"].map(|who| {
         let key = site.prod().join(format!("operators/{who}/key.pem"));
-        site.write(who, site.quorate(&["charter", "sign", "--key", text(&key), text(&next)]).good())
+        site.write(
+            who,
+            site.quorate(&["sign", "--out", "-", "--key", text(&key), text(&next)]).good(),
+        )
     });
-    let notes = ["--note", text(&ana), "--note", text(&ben), "--confirm=example.org/prod"];
-    site.json(&[&["charter", "amend"][..], &notes].concat());
+    let notes = [text(&ana), text(&ben), "--confirm=example.org/prod"];
+    site.json(&[&["submit"][..], &notes].concat());
 }
 
 fn read(path: &Path) -> String {

@@ -23,8 +23,8 @@ fn no_error_quotes_a_misplaced_key() {
         assert!(!leaks, "{arguments:?} with {content}: {shown}");
     };
     let commands: [&[&str]; 9] = [
-        &["vote", "sign", "--key", KEY, "wrong"],
-        &["charter", "next", "--file", "wrong"],
+        &["sign", "--key", KEY, "wrong"],
+        &["charter", "show", "--next", "--file", "wrong"],
         &["log", "verify", "wrong", "--charter", "p/charter.leaf"],
         &["log", "verify", "p/charter.leaf", "--charter", "wrong"],
         &["playbook", "check", "wrong"],
@@ -49,6 +49,6 @@ fn no_error_quotes_a_misplaced_key() {
         commands.iter().for_each(|arguments| assert_hidden(arguments, &content));
     }
     // The key itself in place of its path.
-    assert_hidden(&["charter", "sign", "p/charter.leaf", "--key", &pem], "no file");
-    assert_hidden(&["charter", "sign", "p/charter.leaf", "--key", body], "no file");
+    assert_hidden(&["sign", "--out", "-", "p/charter.leaf", "--key", &pem], "no file");
+    assert_hidden(&["sign", "--out", "-", "p/charter.leaf", "--key", body], "no file");
 }

@@ -1,6 +1,6 @@
 //! The files that carry an emergency permit from the operators to the gate and on to the log.
 //!
-//! `permit-<nonce>.offered` is written by `quorate permit apply`. The gate that holds the nonce
+//! `permit-<nonce>.offered` is written by `quorate submit`. The gate that holds the nonce
 //! verifies it and renames it to `permit-<nonce>.used` before it starts its member. The agent
 //! submits every used permit and deletes it once the coordinators have logged it. No file starts
 //! anything without the nonce in a waiting gate's memory.

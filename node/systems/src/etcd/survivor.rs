@@ -476,7 +476,7 @@ pub(super) fn roster(declared: &Declared, members: &[Member]) -> Result<String, 
     let others = list(others.iter().map(shown));
     Err(format!(
         "{fact}, enough for a second cluster: {others}; {unnamed}stop them, add them to the \
-         charter (`quorate charter amend`) and to [adapter.etcd] peers, and list them as dead"
+         charter (`quorate apply`) and to [adapter.etcd] peers, and list them as dead"
     ))
 }
 

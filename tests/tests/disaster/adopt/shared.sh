@@ -9,7 +9,7 @@ eventually quorate recover collect "$SURVIVOR" --out survivor.collection
 says 'You attest that n2 does not start again' \
     quorate recover plan survivor.collection --out recovery.plan --sign --stays-off --off-until-armed n2,n3 "--confirm=$NETWORK"
 has 'quorate system arm .*--no-restart'
-SIGN=(quorate recover sign recovery.plan --context ben --stays-off "--confirm=$NETWORK")
+SIGN=(quorate sign recovery.plan --context ben --stays-off "--confirm=$NETWORK")
 refused 'add --off-until-armed n2,n3' "${SIGN[@]}"
 "${SIGN[@]}" --off-until-armed n2,n3
 arm 1 --no-restart

@@ -10,8 +10,7 @@ KEYS="--key prod/operators/ana/key.pem --key prod/operators/ben/key.pem"
 quorate charter show --file prod/charter.leaf --text |
   sed -E '/^(max-age|rule \* grace|class \* irreversible) /s/ 60000( |$)/ 12000\1/' > short.note
 for who in ana ben chen; do
-  quorate charter sign --key prod/operators/$who/key.pem short.note > signed.note
-  mv signed.note short.note
+  quorate sign short.note --key prod/operators/$who/key.pem
 done
 for leaf in prod/charter.leaf prod/*/charter.leaf; do cp short.note $leaf; done
 coordinator() {
@@ -34,7 +33,7 @@ restore() {
   rm -rf prod/coordinator-?/data
   quorate recover collect --backup early.backup --config prod/coordinator-1/coordinator.toml --out $1.collection
   quorate recover plan $1.collection --out $1.plan $2
-  for who in ana ben; do quorate recover sign $1.plan --context $who $CONFIRM $3; done
+  for who in ana ben; do quorate sign $1.plan --context $who $CONFIRM $3; done
   quorate recover apply $1.plan --config prod/coordinator-1/coordinator.toml
   coordinator 1
   quorate recover verify $1.plan --wait

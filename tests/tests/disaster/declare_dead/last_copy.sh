@@ -38,8 +38,8 @@ eventually says 'override sign --rule survivor-known' cat declare.log
 kill_daemon declare
 decisions 0
 id=$(sed -nE '/--rule survivor-known --proposal/ { s/.*--proposal ([^ ]+).*/\1/p; q }' declare.log)
-quorate override sign --rule survivor-known --proposal "$id" --reason test --print > override.note
-quorate override sign --note override.note --context ben
+says 'quorate sign sha256:' quorate override sign --rule survivor-known --proposal "$id" --reason test --share
+quorate sign "$(grep -oE -m 1 'sha256:[0-9a-f]{64}' said)" --context ben
 says 'Cluster kv serves' timeout 4m "${DECLARE[@]}"
 write 3 after
 holds_all 3

@@ -15,7 +15,7 @@ has 'STAY off until the survivor has started: n2, n3.*add --stays-off'
 exits 6 quorate vote approve "$id" --context ben
 has 'add --confirm=kv --stays-off'
 quorate proposal show "$id" --text > proposal.txt
-exits 6 quorate vote sign --key prod/operators/ben/key.pem proposal.txt
+exits 6 quorate sign --key prod/operators/ben/key.pem proposal.txt
 has 'add --stays-off'
 
 BEN=(quorate declare-dead kv --no-wait --context ben --confirm=kv)

@@ -1,4 +1,4 @@
-//! `charter settings`, `set` and `diff` on files, and on the released deployment.
+//! `charter show --settings`, `charter set` and `quorate sign` on files, and on the released deployment.
 
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -96,7 +96,7 @@ fn every_listed_value_is_accepted_back_under_both_rules_versions() {
     let files = Files::new();
     files.copy_released_charter();
     for (file, version) in [("@prod/charter.leaf", json!("5")), ("@released.leaf", Value::Null)] {
-        let listed = files.json(&format!("charter settings --file {file}"));
+        let listed = files.json(&format!("charter show --settings --file {file}"));
         let settings = items(&listed["settings"]);
         assert_eq!((&settings[0]["name"], &settings[0]["value"]), (&json!("version"), &version));
         let assignment =
@@ -175,8 +175,10 @@ fn the_time_limit_of_an_own_playbook_is_checked_only_with_its_file() {
     let files = Files::new();
     let shipped = include_str!("../../../../deploy/playbooks/e1-etcd-quorum-lost.toml");
     files.save("own.toml", &shipped.replace("target = \"3m\"", "target = \"150s\""));
-    files
-        .save("pinned", &files.good("charter next --file @prod/charter.leaf --playbook @own.toml"));
+    files.save(
+        "pinned",
+        &files.good("charter show --next --file @prod/charter.leaf --playbook @own.toml"),
+    );
     let said =
         |more: &str| manual::transcript(&files.run(&format!("charter set --file @pinned {more}")));
     assert_has(&said("grace=90s"), &["the time limits of playbook e1 were not checked"]);
@@ -191,7 +193,7 @@ fn the_charter_diff_shows_every_manual_edit_of_a_draft() {
         let key = std::fs::read_to_string(of.path("prod/operators/chen/key.pem.vkey"));
         key.expect("a public key").trim().to_owned()
     };
-    let draft = files.good("charter next --file @prod/charter.leaf");
+    let draft = files.good("charter show --next --file @prod/charter.leaf");
     let edited = draft
         .replace(&chen(&files), &chen(&other))
         .replace("rule * grace 60000", "rule * grace 1m\nrule * invented 7")
@@ -206,9 +208,9 @@ fn the_charter_diff_shows_every_manual_edit_of_a_draft() {
         "+ rule.storm",
         "will refuse",
     ];
-    assert_has(&files.good("charter diff @next --previous @prod/charter.leaf"), &expected);
+    assert_has(&files.good("sign --dry-run @next --previous @prod/charter.leaf"), &expected);
 
-    let sign = "charter sign @next --key @prod/operators/ana/key.pem";
+    let sign = "sign --out - @next --key @prod/operators/ana/key.pem";
     let signed = files.run(&format!("{sign} --client-config @prod/config.toml"));
     assert!(signed.status.success());
     assert_has(&String::from_utf8_lossy(&signed.stderr), &expected);

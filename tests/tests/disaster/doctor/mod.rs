@@ -31,8 +31,11 @@ fn follow(page: &str, start: &str, end: &str) -> String {
 
 #[test]
 fn the_how_to_changes_the_charter_twice() {
-    let said =
-        follow("change-the-charter", "", "quorate charter settings -o jsonl; quorate charter show");
+    let said = follow(
+        "change-the-charter",
+        "",
+        "quorate charter show --settings -o jsonl; quorate charter show",
+    );
     let page = manual::page("how-to/change-the-charter.md");
     let shown = page.split("```text\n").nth(1).and_then(|rest| rest.split("```").next());
     assert_has(
@@ -46,7 +49,7 @@ fn the_how_to_changes_the_charter_twice() {
             "warning: recovering kv from one survivor needs all 3 operators",
         ],
     );
-    // `set`, `diff`, both signers and `amend`.
+    // `set`, the dry run, both signers and `submit`.
     assert_eq!(said.matches("- kv/hold  30s").count(), 5, "{said}");
 }
 

@@ -89,7 +89,7 @@ fn refused<T: Debug>(result: Result<T, CallError>, words: &str) {
 }
 
 fn sign(site: &Site, operator: u8) {
-    site.good(operator, &format!("recover sign @plan --confirm={}", site.0.network));
+    site.good(operator, &format!("sign @plan --confirm={}", site.0.network));
 }
 
 fn reboot(site: &mut Site) {

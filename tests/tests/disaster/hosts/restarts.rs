@@ -109,13 +109,14 @@ fn agents_confirm_and_take_permits_while_no_coordinator_runs() {
             fs::write(site.0.root.join(format!("o{operator}.permit")), note).expect("a file");
         }
     };
-    let apply = format!("hosts apply {} @o1.permit @o2.permit", agent(1));
+    let apply = format!("submit {} @o1.permit @o2.permit", agent(1));
     sign(&site);
     site.agent(1).kill();
     site.agent(1).start();
     site.until("the agent runs", || !site.agent_report(1).is_null());
     site.fails(1, &apply, REFUSED, "before a restart");
-    site.fails(1, &format!("hosts apply {} @charter.leaf", agent(1)), REFUSED, "not a host permit");
+    fs::write(site.0.root.join("cut.permit"), "quorate-host-permit/v1\n").expect("a file");
+    site.fails(1, &format!("submit {} @cut.permit", agent(1)), REFUSED, "not a host permit");
     sign(&site);
     site.good(1, &apply);
     site.until("it is passed on", || site.agent_report(2)["status"] == "HOST_STATUS_CONFIRMED");
@@ -167,10 +168,10 @@ fn a_charter_opts_in_by_amendment_and_a_replaced_host_is_no_longer_awaited() {
         .expect("a file");
     for operator in [1, 2] {
         let note = site
-            .good(operator, &format!("charter sign @next --key @operators/o{operator}/key.pem"));
+            .good(operator, &format!("sign --out - @next --key @operators/o{operator}/key.pem"));
         fs::write(site.0.root.join(format!("o{operator}.note")), note).expect("a file");
     }
-    site.good(1, &format!("charter amend --note @o1.note --note @o2.note --confirm={network}"));
+    site.good(1, &format!("submit @o1.note @o2.note --confirm={network}"));
     site.certifies(1);
     site.power_off(&[1, 2]);
     site.boot(&[1, 2]);

@@ -18,7 +18,7 @@ fn signed_recovery() -> Site {
     site.fails(1, &gate(1), REFUSED, "has suspended this host");
     site.good(1, "recover plan @c1 --out @plan");
     for operator in [1, 2] {
-        site.good(operator, &format!("recover sign @plan --confirm={}", site.0.network));
+        site.good(operator, &format!("sign @plan --confirm={}", site.0.network));
     }
     site
 }

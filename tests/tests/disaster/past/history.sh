@@ -30,7 +30,7 @@ serves 1 2 3
 
 power_off host3
 request 4 3
-eventually quorate charter next
+eventually quorate charter show --next
 apply_file
 accept 4 3
 eventually voters 1 2 4
@@ -87,7 +87,7 @@ rm recovery.plan
 quorate recover plan backup.collection --no-declaration --reason restored --out recovery.plan | tee plan.out
 planned 'new origin [^ ]*/3-'
 for who in ana ben; do
-    quorate recover sign recovery.plan --context "$who" --survivor-destroyed "$CONFIRM"
+    quorate sign recovery.plan --context "$who" --survivor-destroyed "$CONFIRM"
 done
 quorate recover apply recovery.plan "$(on host4)"
 start host4/coordinator/coordinator.toml

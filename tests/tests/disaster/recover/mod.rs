@@ -84,7 +84,7 @@ impl Console {
     }
 
     fn sign_line(&self, plan: &str) -> String {
-        format!("recover sign @{plan} {}", self.confirm)
+        format!("sign @{plan} {}", self.confirm)
     }
 
     /// Writes the file `plan`, signed by the first two operators, and returns its summary.

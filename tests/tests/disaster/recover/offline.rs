@@ -161,7 +161,7 @@ fn altered_truncated_and_foreign_files_are_refused() {
         write(&plan.replace(from, to));
         console.fails(0, &apply(1, "bad"), UNVERIFIED, "no valid recovery plan");
     }
-    console.fails(2, "recover sign @plan", 6, "--confirm=example.org/released");
+    console.fails(2, "sign @plan", 6, "--confirm=example.org/released");
     let as_agent = format!("{} --key @agent-n1/vote.pem", console.sign_line("plan"));
     console.fails(0, &as_agent, 2, "not an operator's key");
 

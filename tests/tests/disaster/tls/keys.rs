@@ -117,11 +117,11 @@ async fn a_key_in_ssh_agent_signs_once_and_a_refusal_releases_nothing() {
     assert_refused(&import("id.pub", "key.pem"), 1, "FILE_EXISTS");
     let proposal = draft(&deployment, &deployment.charter.statement, &deployment.operator("o1"));
     fs::write(home(&deployment).join("proposal"), proposal.text()).expect("written");
-    let approve = "vote sign proposal --key key.pem";
+    let approve = "sign proposal --key key.pem";
     assert_refused(&quorate(&deployment, approve), 1, "does not hold this key");
 
     run("ssh-add -c id");
-    for line in [approve, "charter sign prod/charter.leaf --key key.pem"] {
+    for line in [approve, "sign --out - prod/charter.leaf --key key.pem"] {
         let refused = quorate(&deployment, &format!("{line} -o json"));
         assert_refused(&refused, 1, "the agent refused");
         let said = String::from_utf8_lossy(&refused.stderr);
@@ -139,9 +139,9 @@ async fn a_key_in_ssh_agent_signs_once_and_a_refusal_releases_nothing() {
     assert!(vkey.public().has_signed(vote.statement.text().as_bytes(), signature));
     // A second key file for the same key shares the guard.
     for key in ["key.pem", "again/key.pem"] {
-        let reject = quorate(&deployment, &format!("vote sign proposal --reject --key {key}"));
+        let reject = quorate(&deployment, &format!("sign proposal --reject --key {key}"));
         assert_refused(&reject, 7, "WOULD_EQUIVOCATE");
-        assert_eq!(stdout(&deployment, &format!("vote sign proposal --key {key}")), note);
+        assert_eq!(stdout(&deployment, &format!("sign proposal --key {key}")), note);
     }
 
     agent.kill();

@@ -28,15 +28,12 @@ async fn the_board_stays_useful_and_verified_through_outages() {
     drop(board);
     browser.wait_for_text(&id("connection"), "No coordinator answers");
     assert_has(&browser.text(&id("decision")), &["halt service:s1"]);
-    site.save("o1", "charter next --upgrade", "next.charter");
+    site.run("o1", "upgrade --out @next.charter");
     for operator in ["o1", "o2", "o3"] {
-        let sign = format!("charter sign --key @operators/{operator}/key.pem @next.charter");
+        let sign = format!("sign --out - --key @operators/{operator}/key.pem @next.charter");
         site.save(operator, &sign, &format!("{operator}.note"));
     }
-    site.run(
-        "o1",
-        &format!("charter amend --note @o1.note --note @o2.note --note @o3.note {confirm}"),
-    );
+    site.run("o1", &format!("submit @o1.note @o2.note @o3.note {confirm}"));
     site.halt(2);
     board = site.board(&["--listen", &listen]);
     assert_eq!(browser.wait("ids.length >= 5 && ids"), json!([1, 2, 3, 4, 5]));
@@ -62,7 +59,7 @@ async fn the_board_stays_useful_and_verified_through_outages() {
     site.run("o1", &format!("recover collect {config} --out @collection"));
     site.run("o1", "recover plan @collection --out @plan");
     for operator in ["o1", "o2"] {
-        site.run(operator, &format!("recover sign @plan {confirm}"));
+        site.run(operator, &format!("sign @plan {confirm}"));
     }
     site.run("o1", &format!("recover apply @plan {config}"));
     site.run("o1", "recover verify @plan --wait=120s");

@@ -29,7 +29,7 @@ stop prod/coordinator-{1,2,3}
 rm -r prod/coordinator-?/data
 quorate recover collect --backup log.backup --config prod/coordinator-1/coordinator.toml --out collection
 quorate recover plan collection --no-declaration --reason restored --out recovery.plan
-for who in ana ben; do confirmed quorate recover sign recovery.plan --context "$who"; done
+for who in ana ben; do confirmed quorate sign recovery.plan --context "$who"; done
 quorate recover apply recovery.plan --config prod/coordinator-1/coordinator.toml
 start prod/coordinator-1/coordinator.toml
 eventually quorate charter show --note > prod/agent-n1/charter.leaf

@@ -45,13 +45,13 @@ async fn amend(deployment: &Deployment, draft: &[&str]) {
     fs::write(&note, deployment.stdout("o1", draft)).expect("the text");
     for operator in ["o1", "o2", "o3"] {
         let key = path(&format!("operators/{operator}/key.pem"));
-        let signed = deployment.stdout(operator, &["charter", "sign", "--key", &key, &note]);
+        let signed = deployment.stdout(operator, &["sign", "--out", "-", "--key", &key, &note]);
         fs::write(&note, signed).expect("the note");
     }
     let before = deployment.statuses().await.values().map(|it| it.log_size).max().unwrap_or(0);
     let confirm = format!("--confirm={}", deployment.network);
     wait::until_true("the amendment", WITHIN, || {
-        deployment.quorate("o1", &["charter", "amend", "--note", &note, &confirm]).status.success()
+        deployment.quorate("o1", &["submit", &note, &confirm]).status.success()
     })
     .await;
     deployment.certified(before + 1).await;

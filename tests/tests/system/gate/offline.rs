@@ -150,7 +150,7 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
         error["help"].as_str().and_then(|it| it.split_once(": quorate ")).expect("help");
     let waiting = run(&advised.split(' ').collect::<Vec<_>>());
     let mut lines = waiting.err.lines().map(str::trim);
-    let printed = lines.find(|line| line.starts_with("quorate permit sign "));
+    let printed = lines.find(|line| line.starts_with("quorate sign "));
     let printed = printed.unwrap_or_else(|| panic!("{}", waiting.err)).replacen("quorate ", "", 1);
     let sign: Vec<&str> = printed.split(' ').collect();
 
@@ -161,7 +161,7 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     declaration.origin = site.charter.statement.origin.clone();
     declaration.cluster = site.cluster.clone();
     fs::write(file("declaration"), declaration.text()).expect("a file");
-    run(&["vote", "sign", "--key", &file("operators/o3/key.pem"), &file("declaration")]).good();
+    run(&["sign", "--key", &file("operators/o3/key.pem"), &file("declaration")]).good();
     let refused = site.quorate("o3", &sign);
     let words = String::from_utf8_lossy(&refused.stderr);
     assert!(refused.stdout.is_empty() && words.contains("WOULD_EQUIVOCATE"), "{words}");
@@ -169,12 +169,10 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     for operator in ["o1", "o2"] {
         fs::write(file(operator), site.stdout(operator, &sign)).expect("a file");
     }
-    let around_the_guard =
-        site.quorate("o3", &["override", "sign", "--note", &file("o1"), "--print"]);
+    let around_the_guard = site.quorate("o3", &["sign", &file("o1"), "--out", "-"]);
     assert_eq!((around_the_guard.status.code(), around_the_guard.stdout.len()), (Some(2), 0));
-    let apply = |notes: &[&str]| {
-        run(&[&["permit", "apply", "--config", &config, "-o", "json"][..], notes].concat())
-    };
+    let apply =
+        |notes: &[&str]| run(&[&["submit", "--config", &config, "-o", "json"][..], notes].concat());
     apply(&[&file("o1"), &file("o1")]).refused(3, "VERIFICATION_FAILED");
     assert!(!root.join("started").exists());
     apply(&[&file("o1"), &file("o2")]).good();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_attest::certificate::verify_certificate;
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
+use quorate_attest::text::Statement as _;
 use quorate_proto::pb::v1::{DecisionState, ListFactsRequest, ProposalState};
 use quorate_tests::client::now;
 use quorate_tests::deployment::{Adapter, Deployment, Options, Pace, SafetyWaits};
@@ -129,14 +130,15 @@ async fn a_cluster_of_seventeen_is_amended_from_version_1() {
     let mut deployment = Options { rules: Version::V1, ..options(17) }.build();
     start_coordinators(&mut deployment).await;
     let note = deployment.root.join("upgrade.note").display().to_string();
-    let next = deployment.stdout("o1", &["charter", "next", "--upgrade"]);
-    std::fs::write(&note, next).expect("the text");
+    let mut next = quorate_ops::amendment::next(&deployment.charter.statement).expect("a draft");
+    next.set_version(Version::LATEST);
+    std::fs::write(&note, next.text()).expect("the text");
     for operator in ["o1", "o2"] {
         let key = deployment.root.join(format!("operators/{operator}/key.pem"));
-        let sign = ["charter", "sign", "--key", key.to_str().expect("a path"), &note];
+        let sign = ["sign", "--out", "-", "--key", key.to_str().expect("a path"), &note];
         std::fs::write(&note, deployment.stdout(operator, &sign)).expect("the note");
     }
-    let amend = ["charter", "amend", "--note", &note];
+    let amend = ["submit", &note];
     let refused = confirmed(&deployment, "o1", &amend).expect_err("no agent has reported");
     assert!(refused.contains(" more; upgrade and start them"), "{refused}");
     // No member runs, and 17 agents that vote on 17 restarts would overload a small machine.
@@ -149,7 +151,7 @@ async fn a_cluster_of_seventeen_is_amended_from_version_1() {
     // An amendment whose answer timed out may be in force, and is then refused when it is repeated.
     let is_amended = || {
         drop(confirmed(&deployment, "o1", &amend));
-        let shown = deployment.quorate("o1", &["charter", "next"]).stdout;
+        let shown = deployment.quorate("o1", &["charter", "show", "--next"]).stdout;
         String::from_utf8_lossy(&shown).contains(&format!("rule * version {}\n", Version::LATEST))
     };
     wait::until_true("the amendment", WITHIN, is_amended).await;

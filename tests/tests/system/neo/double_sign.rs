@@ -24,7 +24,7 @@ fn start_with_sink(options: Options) -> Chain {
         std::fs::write(path, config + SINK).expect("written");
         deployment.restart_coordinator(id);
     }
-    let answers = || deployment.quorate(&["charter", "next"]).status.success();
+    let answers = || deployment.quorate(&["charter", "show", "--next"]).status.success();
     wait_until("the coordinators answer", TIMEOUT, answers);
     chain
 }

@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use quorate_attest::charter::Version;
+use quorate_attest::charter::{Charter, Version};
+use quorate_attest::text::Statement as _;
 use quorate_tests::deployment::{Adapter, Options};
 use quorate_tests::scenario::{WITHIN, carry_out};
 use quorate_tests::{manual, wait};
@@ -50,16 +51,18 @@ async fn a_lost_host_with_a_coordinator_and_the_slot_is_left_out() {
     site.until_says("upgrade CONFIRM --lost agent/n1", false, "no answer from coordinator/1 ")
         .await;
     // The coordinators wait for it too, unless the signed text gives it up.
-    let draft = site.copy.stdout("ana", &["charter", "next", "--upgrade"]);
+    let draft = site.copy.stdout("ana", &["charter", "show", "--next"]);
+    let mut draft = Charter::parse(&draft).expect("a charter");
+    draft.set_version(Version::LATEST);
+    let draft = draft.text();
     let draft = Vec::from_iter(draft.lines().filter(|line| !line.starts_with("agent kv n1 ")));
     fs::write(site.copy.path("note"), draft.join("\n") + "\n").expect("a file");
     for operator in ["ana", "ben"] {
         let key = site.copy.file(&format!("operators/{operator}/key.pem"));
-        let sign = ["charter", "sign", "--key", &key, &site.copy.file("note")];
+        let sign = ["sign", "--out", "-", "--key", &key, &site.copy.file("note")];
         fs::write(site.copy.path("note"), site.copy.stdout(operator, &sign)).expect("a file");
     }
-    site.until_says("charter amend --note @note CONFIRM", false, "reported by coordinator 1;")
-        .await;
+    site.until_says("submit @note CONFIRM", false, "reported by coordinator 1;").await;
 
     site.upgrade(lost).await;
     let charter = site.copy.stdout("ana", &["charter", "show", "--text"]);
@@ -67,7 +70,7 @@ async fn a_lost_host_with_a_coordinator_and_the_slot_is_left_out() {
         charter.contains("\nmember kv n1 ") && !charter.contains("\nagent kv n1 "),
         "{charter}"
     );
-    let next = site.copy.stdout("ana", &["charter", "next"]);
+    let next = site.copy.stdout("ana", &["charter", "show", "--next"]);
     assert!(charter.contains("upgrade-without 1\n") && !next.contains("upgrade-without"), "{next}");
 
     let confirm = "--confirm=kv --expect-answering 0";
@@ -81,7 +84,7 @@ async fn recover(mut site: Site, id: u64, agents: &[&str]) {
     let raise = format!("to {}; every coordinator", Version::LATEST);
     assert!(planned["upgrade"][0].to_string().contains(&raise), "{planned}");
     for operator in ["ana", "ben"] {
-        site.json(operator, "recover sign @plan CONFIRM");
+        site.json(operator, "sign @plan CONFIRM");
     }
     site.json("ana", &format!("recover apply @plan --config @coordinator-{id}/coordinator.toml"));
     site.start(&[id], agents);

@@ -323,7 +323,7 @@ impl Operator<'_, '_> {
             let Some(host) = host else { continue };
             let output = self.attempt(host, command, None)?;
             if let Some(signed) = output.filter(|_| remedy == Remedy::Override) {
-                if let Some(second) = printed::find(&signed, "override sign") {
+                if let Some(second) = printed::find(&signed, "sign") {
                     self.attempt(Host::WORKSTATION, &by_another(second), None)?;
                 }
                 return Ok(true);

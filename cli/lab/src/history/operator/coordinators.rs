@@ -96,8 +96,7 @@ impl Operator<'_, '_> {
             (self.next(collected, "recover plan")?, if stays_off { " --stays-off" } else { "" });
         let plan = self.insist(Host::WORKSTATION, &format!("{plan}{flag}"))?;
         self.note_attestation(&plan);
-        let signed =
-            self.insist(Host::WORKSTATION, &by_another(self.next(&plan, "recover sign")?))?;
+        let signed = self.insist(Host::WORKSTATION, &by_another(self.next(&plan, "sign")?))?;
         if printed::asks_for_wipe(&plan) {
             others.iter().for_each(|other| self.testbed.set_fate(*other, Fate::Destroyed));
         }

@@ -214,7 +214,7 @@ fn rejoin_command(member: &str) -> shell::Command {
 pub(crate) fn override_command(rule: &str, proposal: ProposalId, operators: u32) -> String {
     let sign = shell::quorate("override sign").option("--rule", rule);
     let sign = sign.option("--proposal", proposal).option("--reason", "WHY");
-    if operators > 1 { format!("{} > override.note", sign.flag("--print")) } else { sign.into() }
+    if operators > 1 { sign.flag("--share").into() } else { sign.into() }
 }
 
 impl From<RuleRefused> for Rejection {

@@ -29,11 +29,11 @@ eventually refused "does not list this host's key" gate host3
 write 3 revoked
 gate host3 --wait-for-permit 2m > gate.out 2>&1 &
 waiting=$!
-eventually grep -q 'quorate permit sign' gate.out
-read -ra sign < <(grep -m 1 'quorate permit sign' gate.out)
-refused 'no permit for n3 was found: coordinator 1 holds none' quorate permit apply --config host3/agent/agent.toml
+eventually grep -q 'quorate sign start:' gate.out
+read -ra sign < <(grep -m 1 'quorate sign start:' gate.out)
+refused 'no permit for n3 was found: coordinator 1 holds none' quorate submit --config host3/agent/agent.toml
 for operator in ana ben; do "${sign[@]}" --context "$operator" --share; done
-quorate permit apply --config host3/agent/agent.toml
+quorate submit --config host3/agent/agent.toml
 wait "$waiting"
 holds_all 3
 audit

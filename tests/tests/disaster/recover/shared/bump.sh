@@ -10,7 +10,7 @@ power_off host2 host3
 quorate recover collect "$(on host1)" --out collection
 quorate recover plan collection "${BUMP[@]}" --out recovery.plan --sign "$CONFIRM" | tee plan.out
 planned 'parameters .*bump-revision 100000000000000'
-quorate recover sign recovery.plan --context ben "$CONFIRM"
+quorate sign recovery.plan --context ben "$CONFIRM"
 quorate recover apply recovery.plan "$(on host1)"
 
 quorate recover verify recovery.plan --wait

@@ -7,7 +7,7 @@ found "$SHORT"
 power_off host3
 quorate join request host4 --network "$NETWORK" --agent "n3=$(at 26)" --coordinator "$(at 10)" \
     --agent-port $((PORT + 14))
-eventually quorate charter next
+eventually quorate charter show --next
 quorate join approve host4/join.request --replace coordinator/3,agent/n3 "${KEYS[@]}" > approve.out 2>&1
 key=$(grep -oE -m 1 'retired-[0-9a-f]{8}=attest:off' approve.out | cut -c 9-16)
 quorate join accept host4 host4/join.grant

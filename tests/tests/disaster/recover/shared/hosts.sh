@@ -124,7 +124,7 @@ on() { echo "--config=$1/coordinator/coordinator.toml"; }
 plan_and_sign() {
     rm -f recovery.plan
     quorate recover plan "$@" --out recovery.plan --sign "$CONFIRM" | tee plan.out
-    quorate recover sign recovery.plan --context ben "$CONFIRM" "${@:2}"
+    quorate sign recovery.plan --context ben "$CONFIRM" "${@:2}"
 }
 
 # Succeeds if the last plan's output matches.
