@@ -46,12 +46,12 @@ pub(super) fn installed_unit(config: &Config) -> Option<(MemberUnit, PathBuf)> {
     Some((unit, root_of(&config.file)?))
 }
 
-/// Returns the first such change. `works` is the member's state, if the caller knows it.
-pub(super) async fn find(config: &Config, works: Option<bool>) -> Option<Trouble> {
+/// Returns the first such change. A member that `works` has shown that its log and its port are in place.
+pub(super) async fn find(config: &Config, works: bool) -> Option<Trouble> {
     let (unit, root) = installed_unit(config)?;
     let command = Box::pin(unit.command()).await.ok();
     let launch = command.as_ref().map(|it| it.behind_gate().unwrap_or_else(|| it.clone()));
-    if let Some(launch) = launch.as_ref().filter(|_| works != Some(true))
+    if let Some(launch) = launch.as_ref().filter(|_| !works)
         && let Some(trouble) = Box::pin(other_port(config, launch)).await
     {
         return Some(trouble);
@@ -59,8 +59,10 @@ pub(super) async fn find(config: &Config, works: Option<bool>) -> Option<Trouble
     if arming::read(&config.file) != HostMode::Armed {
         return None;
     }
-    let (own, name) = (config.clone(), unit.name.clone());
-    if let Some(trouble) = blocking::run(move || in_files(&own, &root, &name)).await.ok()? {
+    let (own, name, is_read) = (config.clone(), unit.name.clone(), command.is_some());
+    let found = blocking::run(move || in_files(&own, &root, &name)).await.ok()?;
+    // Files that the agent cannot interpret matter only to a gate that has to.
+    if let Some(trouble) = found.unwrap_or_else(|why| refused(&why).filter(|_| !is_read)) {
         return Some(trouble);
     }
     let (command, launch) = (command?, launch?);
@@ -81,7 +83,7 @@ pub(super) async fn find(config: &Config, works: Option<bool>) -> Option<Trouble
         let alone = check_not_alone(&config, &launch, &command.alone_arguments());
         alone.map_err(|setting| format!("{setting} would start it alone"))?;
         // A member that does not work may have lost its log, which other causes explain.
-        if works == Some(true)
+        if works
             && launch.program().is_some()
             && let Err(Refusal::WouldBootstrap { .. }) = join_only(&config, launch)
         {
@@ -100,19 +102,18 @@ fn needs_gate(config: &Config) -> bool {
 }
 
 /// Checks the unit's files, which systemd may not have loaded yet. This call blocks.
-fn in_files(config: &Config, root: &Path, name: &str) -> Option<Trouble> {
-    let refused = |why: String| {
-        let (detail, cure) = why.split_once("; ").unwrap_or((&why, "correct the unit"));
-        Trouble::new(START_REFUSED, detail, cure)
-    };
-    let unit = match UnitFiles::read(root, name) {
-        Ok(unit) => unit?,
-        Err(why) => return refused(why),
-    };
-    let line = match unit.start() {
-        Ok(line) => line,
-        Err(why) => return refused(why),
-    };
+fn in_files(config: &Config, root: &Path, name: &str) -> Result<Option<Trouble>, String> {
+    let Some(unit) = UnitFiles::read(root, name)? else { return Ok(None) };
+    Ok(in_line(config, root, &unit, unit.start()?))
+}
+
+fn refused(why: &str) -> Option<Trouble> {
+    let (detail, cure) = why.split_once("; ").unwrap_or((why, "correct the unit"));
+    Trouble::new(START_REFUSED, detail, cure)
+}
+
+/// Checks the `line` that the unit's files give.
+fn in_line(config: &Config, root: &Path, unit: &UnitFiles, line: StartLine) -> Option<Trouble> {
     if !line.has_gate() {
         let has_drop_in = unit.files.iter().any(|file| file.ends_with(GATE_DROP_IN));
         let file = line.setting.file.display();
@@ -128,7 +129,7 @@ fn in_files(config: &Config, root: &Path, name: &str) -> Option<Trouble> {
         && let Ok(Some(agent)) = UnitFiles::read(root, AGENT_UNIT)
         && let Err(why) = unit.check_reaches(&agent.user())
     {
-        let mut trouble = refused(why)?;
+        let mut trouble = refused(&why)?;
         trouble.cure = format!("{UP}; or {}", trouble.cure);
         return Some(trouble);
     }
@@ -136,16 +137,16 @@ fn in_files(config: &Config, root: &Path, name: &str) -> Option<Trouble> {
         return hidden_by_file(config, &unit.own_start().ok()?);
     }
     if line.member_words().is_empty() {
-        let own = match own_command(&config.file, name, []) {
+        let own = match own_command(&config.file, &unit.name, []) {
             Ok(own) => own,
-            Err(why) => return refused(why),
+            Err(why) => return refused(&why),
         };
         if let Some(program) = own.program().filter(|it| it.try_exists().is_ok_and(|is| !is)) {
-            return refused(format!("{} of its ExecStart= is missing", program.display()));
+            return refused(&format!("{} of its ExecStart= is missing", program.display()));
         }
     }
     let runs = if line.member_words().is_empty() { unit.own_start().ok()? } else { line };
-    hidden_by_copy(&unit, &runs)
+    hidden_by_copy(unit, &runs)
 }
 
 /// Finds a change of the unit that is newer than a command which Quorate has once written.
@@ -197,15 +198,14 @@ fn file_start(config: &Config) -> Option<FileStart> {
 async fn other_port(config: &Config, launch: &Launch) -> Option<Trouble> {
     let mut checks = systems::profiles().filter_map(|profile| profile.start);
     let ports = (checks.find(|check| (check.is_started_by)(launch))?.client_ports)(launch);
-    let probe = config.probe.own.as_ref()?;
+    let (port, probe) = (ports.first()?, config.probe.own.as_ref()?);
     let (_, probed) = probe.authorities().next()?.rsplit_once(':')?;
     // A proxy may stand between the agent and its member.
     if ports.iter().any(|port| port == probed) || probe.presence(PROBE).await == Presence::Somebody
     {
         return None;
     }
-    let detail =
-        format!("its unit gives it the port {}, but the agents ask at {probed}", ports.first()?);
+    let detail = format!("its settings give it the port {port}, but the agents ask at {probed}");
     let cure = "put the port back; or change its address under `members` in quorate.toml, run \
                 `quorate apply`, and then `sudo quorate up` on each host";
     Trouble::new(OTHER_PORT, detail, cure)

@@ -30,7 +30,9 @@ pub(super) fn merge(
     let path = path.with_file_name(moved::FILE);
     let moved =
         read(&path).and_then(|it| it.map(|it| settings::convert::<Moved>(it.into())).transpose());
-    if let Some(moved) = moved.map_err(|why| unreadable(&path, why))? {
+    let moved = moved.map_err(|why| unreadable(&path, why))?;
+    let written = main.get("gate").and_then(|gate| gate.get("directory")?.as_str());
+    if let Some(moved) = moved.filter(|moved| Some(moved.from.as_str()) == written) {
         let tables = main.iter_mut().filter(|(key, _)| TABLES.contains(&key.as_str()));
         tables.for_each(|(_, table)| moved.apply(table));
     }

@@ -108,8 +108,7 @@ pub(super) async fn watch_unit(
     let has_commands = config.adapter.contains_key(systems::system_file::NAME);
     while drift::installed_unit(config).is_some() {
         let works = *phases.borrow_and_update() == Phase::Well;
-        if let Ok(trouble) =
-            patience::timeout(ASK * 3, Box::pin(drift::find(config, Some(works)))).await
+        if let Ok(trouble) = patience::timeout(ASK * 3, Box::pin(drift::find(config, works))).await
         {
             found.send_replace(trouble);
         }

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_attest::reading::health::MemberCondition;
 use quorate_member::forensic::share_a_volume;
 use quorate_member::host::certificate;
 use quorate_member::host::volume::Volume;
@@ -36,7 +37,9 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
     });
     let refused = Box::pin(forecast_start(config)).await.err();
     let fix = "correct that before the member is stopped; see docs/reference/gate.md";
-    let drift = Box::pin(drift::find(config, None)).await;
+    let health = adapters.agent().own_health().get();
+    let works = health.is_some_and(|it| it.condition == MemberCondition::Participating);
+    let drift = Box::pin(drift::find(config, works)).await;
     let drift = drift.map(|it| HostCheck::failed("gate", it.detail, it.cure));
     let gate = Vec::from_iter(drift.or(refused.map(|why| HostCheck::failed("gate", why, fix))));
     [read, limits, gate].concat()
