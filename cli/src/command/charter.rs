@@ -15,7 +15,6 @@ use quorate_attest::text::Statement;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::playbook;
 use quorate_ops::guide::confirm::{Danger, Question};
-use quorate_ops::round::Round;
 use quorate_ops::{amendment, files};
 use quorate_proto::names::short;
 use quorate_proto::pb::v1;
@@ -25,7 +24,7 @@ use quorate_proto::pb::v1::{
 };
 
 use self::review::ReviewedResult;
-pub(super) use self::signing::{sign_and_pass_on, sign_file, sign_shared, signed_by};
+pub(super) use self::signing::{sign, sign_file, sign_shared};
 use crate::args::{self, Confirmation, Expect, Mutation};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -128,7 +127,7 @@ impl Submission {
     }
 
     /// Returns the options for an amendment that its signers have confirmed already.
-    pub(super) fn confirmed(charter: &Charter) -> Self {
+    fn confirmed(charter: &Charter) -> Self {
         Self {
             mutation: Mutation { dry_run: false, request_id: None },
             expect: Expect::default(),
@@ -261,11 +260,6 @@ fn warn(charter: &Charter, env: &Env) {
     }
 }
 
-/// Combines the signatures of several notes of one charter.
-pub(super) fn combine(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
-    Ok(Round::read(notes, None)?.signed().clone())
-}
-
 /// Submits an amendment after its diff, a dry run and a confirmation, which also shows `impact`.
 pub(super) async fn submit(
     signed: &Signed<Charter>,
@@ -292,7 +286,7 @@ async fn review_settlement(
 }
 
 /// Does the work of [`submit`], and returns the answer instead of printing it.
-pub(super) async fn send(
+async fn send(
     signed: &Signed<Charter>,
     args: &Submission,
     impact: Option<String>,

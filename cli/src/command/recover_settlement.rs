@@ -9,10 +9,11 @@ use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::guide::plan_draft::Choices;
+use quorate_ops::round::Round;
 use quorate_ops::settle::{self, Inquiry};
 use quorate_proto::shell;
 
-use super::charter::{Submission, signed_by, submit};
+use super::charter::{Submission, sign, submit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::recover::Step;
@@ -120,7 +121,9 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
                 .help("check the keys above, and repeat this command without --confirm, or with --out FILE"));
         }
         let impact = format!("settles     {} differences", listing.differences.len());
-        return submit(&signed_by(next, &args.keys)?, &args.submission, Some(impact), env).await;
+        let mut round = Round::new(next, None);
+        sign(&mut round, &args.keys, env)?;
+        return submit(round.signed(), &args.submission, Some(impact), env).await;
     }
     // The listing names the subjects for --keep, so only the submission is refused.
     let reviewed = settle::members::review(&session, &replay, &next).await;

@@ -6,13 +6,11 @@ use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::CharterId;
 use quorate_attest::shell;
-use quorate_attest::signed::Signed;
 use quorate_ops::amendment::{Review, describe_parties};
 use quorate_ops::failure::Failure;
 use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::mailbox::Mailboxes;
 use quorate_ops::round::{Round, Source};
-use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1::AmendCharterResponse;
 
 use super::{Submission, base, review, send, warn};
@@ -49,20 +47,13 @@ fn settles(charter: &Charter) -> bool {
 }
 
 /// Signs with `keys`, or else with the identity's key.
-pub(super) fn sign(round: &mut Round<Charter>, keys: &[PathBuf], env: &Env) -> Result<(), Failure> {
+pub(in crate::command) fn sign(
+    round: &mut Round<Charter>,
+    keys: &[PathBuf],
+    env: &Env,
+) -> Result<(), Failure> {
     let keys = keys.iter().map(|key| Some(key.as_path())).chain(keys.is_empty().then_some(None));
     round.sign(&keys.map(|key| round::signer(key, env)).collect::<Result<Vec<_>, _>>()?)
-}
-
-/// Signs an amendment that its command shows and submits itself.
-pub(in crate::command) fn signed_by(
-    charter: Charter,
-    keys: &[PathBuf],
-) -> Result<Signed<Charter>, Failure> {
-    let signers = keys.iter().map(|key| Signer::open(key));
-    let mut round = Round::new(charter, None);
-    round.sign(&signers.collect::<Result<Vec<_>, _>>()?)?;
-    Ok(round.signed().clone())
 }
 
 /// Shows the charter in `source`, and signs it. This works offline.
@@ -106,17 +97,6 @@ pub(in crate::command) async fn sign_file(
         next.epoch
     ));
     args.outlet.take(&mut round, &source.path, env).await
-}
-
-/// Runs [`pass_on`] for an amendment of `old`.
-pub(in crate::command) async fn sign_and_pass_on(
-    old: &Charter,
-    next: Signed<Charter>,
-    keys: &[PathBuf],
-    args: &Submission,
-    env: &Env,
-) -> CommandResult {
-    pass_on(old, Round::of(&next, Some(old))?, keys, args, env).await
 }
 
 /// Runs [`advance`], and prints its result.
