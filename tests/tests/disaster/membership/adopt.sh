@@ -24,8 +24,8 @@ follow run-a-consortium 'Adopt parties in an existing deployment' 's/^systemctl.
 eventually says 'rule . parties on' quorate charter show --text
 follows_the_log prod/agent-n3
 refused 'the charter has parties, and the file names none' apply_file
-rm "$TOML"
 follow run-a-consortium 'Adopt parties in an existing deployment' '/--export/!d'
+mv parties.toml "$TOML"
 holds '.changed == false' apply "$TOML"
 
 # A new host gets the party of its table, and no certificate from another party.

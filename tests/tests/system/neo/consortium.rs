@@ -17,31 +17,31 @@ fn run(name: &str) {
 }
 
 #[test]
-#[ignore = "needs neo-go, nft, ip, script and root; about 2 min"]
+#[ignore = "needs neo-go, nft, ip and root; about 2 min"]
 fn parties_found_a_deployment_and_one_joins_one_leaves_and_the_leader_is_expelled() {
     run("how_to");
 }
 
 #[test]
-#[ignore = "needs neo-go, nft, ip, script and root; about 1 min"]
+#[ignore = "needs neo-go, nft, ip and root; about 1 min"]
 fn two_of_four_parties_ban_nobody_and_the_accused_cannot_veto_the_ban_of_three() {
     run("votes");
 }
 
 #[test]
-#[ignore = "needs neo-go, nft, ip, script and root; about 1 min"]
+#[ignore = "needs neo-go, nft, ip and root; about 1 min"]
 fn three_of_four_parties_halt_the_chain_and_resume_it() {
     run("halt");
 }
 
 #[test]
-#[ignore = "needs neo-go, nft, ip, script, curl and root; about 2 min"]
+#[ignore = "needs neo-go, nft, ip, curl and root; about 2 min"]
 fn three_parties_restart_at_the_agreed_height_without_the_one_that_has_the_wrong_program() {
     run("restart");
 }
 
 #[test]
-#[ignore = "needs neo-go, nft, ip, script and root; about 1 min"]
+#[ignore = "needs neo-go, nft, ip and root; about 1 min"]
 fn an_expelled_validator_is_banned_by_its_name_and_its_owner_is_told() {
     run("expelled");
 }

@@ -5,8 +5,8 @@ blocks_n4() { ip netns exec "org$1" nft list set inet quorate banned4 | grep -F 
 # Runs the page's command as party $1, with the remaining arguments.
 ban() { step 'Expel a party' 'quorate ban' "s|\$| --client-config org$1/operator/config.toml --confirm ${*:2}|"; }
 
-step 'Expel a party' 'join draft|charter sign'
-step 'Expel a party' 'charter amend' 's/$/ --timeout 1m/'
+without 4
+for n in 1 2 3; do applies "$n" 'Expel a party'; done
 eventually voters 1 2 3
 eventually refused 'your party has been removed' by 4 status
 ! has declare-dead || exit 1

@@ -7,13 +7,18 @@ is_gone() {
     ! grep -E "org$1|[ /-]n$1\b|(coordinator/|coordinator-|host-|party-)$1\b" charter.text
 }
 
-# An amendment may have to wait for an election.
-patient='s/^quorate charter (amend|approve) .*/& --timeout 1m/'
-
 step 'Found the deployment' 'quorate status'
 says 'faults 1 threshold 3' quorate charter show --text
 
-follow run-a-consortium 'Add a party' "$patient"
+example run-a-consortium 'Add a party' >> "$TOML"
+sed -i '/^members/s/ }/, n5 = "10.0.0.5:10332" }/' "$TOML"
+apply_as org5
+waits 5
+for n in 1 2 3; do applies "$n" 'Add a party'; done
+step 'Add a party' 'charter show|quorate sign' 's|~/|org5/|'
+applies 1 'Add a party'
+rm next.charter org5.grant
+applies 5 Leave
 accept_and_start 5
 eventually voters 1 2 3 4 5
 says 'faults 1 threshold 4' by 5 charter show --text
@@ -25,19 +30,21 @@ eventually says 'party-5 org5' by 2 charter show --text
 # Only the leader answers this.
 eventually by 3 quorum list
 
-says 'quorate charter approve' step Leave 'join approve'
-id=$(grep -oE 'charter approve sha256:[0-9a-f]+' said)
-step Leave 'charter approve' "s/ID/${id##* }/" "$patient"
+without 5
+says 'to run .quorate apply. with the same file' applies 5 Leave
+for n in 1 2 3; do applies "$n" Leave; done
 eventually voters 1 2 3 4
 is_gone 5
 stop org5/coordinator org5/agent
 
 eventually quorate quorum transfer-leader --to 4
 eventually holds '.coordinators[] | select(.role | test("LEADER")) | .id | tostring == "4"' quorum list
-says 'n4 leaves the charter, but not chain itself' step 'Expel a party' 'join draft'
-step 'Expel a party' 'charter sign'
-refused 'signed|threshold' quorate charter amend --note org1.note --note org2.note "--confirm=$NETWORK"
-step 'Expel a party' 'charter amend|quorum list' "$patient"
+without 4
+says 'n4 leaves the charter, but not chain itself' applies 1 'Expel a party'
+applies 2 'Expel a party'
+refused 'signed|threshold|more part' quorate submit next.charter "--confirm=$NETWORK"
+applies 3 'Expel a party'
+step 'Expel a party' 'quorum list'
 # The daemons of org4 still run.
 eventually voters 1 2 3
 is_gone 4

@@ -22,50 +22,71 @@ by() { quorate "${@:2}" --client-config "org$1/operator/config.toml"; }
 # step HEADING PATTERN SED…: runs the commands under that heading that match the pattern.
 step() { follow run-a-consortium "$1" "/$2/!d" "${@:3}"; }
 
-# Runs a command on a terminal, and answers its question with yes.
-agreeing() { script --quiet --return --command "$*" /dev/null <<< y; }
+TOML=quorate.toml
+FINGERPRINTS=()
 
-# Accepts the grant of party $1 at its prompt, unless it is accepted, and starts its daemons.
+# applies NUMBER HEADING OPTION…: runs that heading's `apply` as the party's operator, who has compared all fingerprints.
+applies() {
+    step "$2" '^quorate apply($| --out)' "s/^quorate apply/apply_as org$1/" \
+        "s|\$| --confirm=$NETWORK --no-wait --timeout 1m ${FINGERPRINTS[*]} ${*:3}|"
+}
+
+# Runs `up` on the host of party $1, with the remaining options.
+up_on() { step 'Found the deployment' 'quorate up' "s|^sudo|ip netns exec org$1|" "s|\$| --into org$1 ${*:2}|"; }
+
+# Opens the door of the host of party $1.
+waits() {
+    up_on "$1" --no-wait -o json > up.json
+    FINGERPRINTS+=("--fingerprint=$(jq -er .fingerprint up.json)")
+}
+
+# Completes the folders of party $1, and starts its daemons.
 accept_and_start() {
-    step 'Found the deployment' 'join accept|^start ' "s/org1/org$1/g" 's/^quorate/agreeing &/'
+    up_on "$1" --no-start
+    start "org$1/coordinator/coordinator.toml"
+    start "org$1/agent/agent.toml"
+}
+
+# Deletes party $1 from the file.
+without() {
+    drop_tables "operator.org$1" "host.n$1"
+    sed -Ei "s/, n$1 = \"[^\"]*\"//; s/, \"n$1=[^\"]*\"//" "$TOML"
 }
 
 bash docs/neo-chain.sh elsewhere 10.0.0.{1,2,3,4}:10332
+example run-a-consortium 'Found the deployment' "s|/etc/neo|$PWD/chain|" 's/ +#.*//' > "$TOML"
 for n in 1 2 3 4; do
-    declare "KEY$n=$(neo-go wallet dump-keys --wallet "elsewhere/n$n.wallet" | tail -n 1)"
-    step 'Found the deployment' 'join request' "s/org1/org$n/g; s/n1/n$n/; s/10.0.0.1/10.0.0.$n/"
+    sed -i "s/KEY$n/$(neo-go wallet dump-keys --wallet "elsewhere/n$n.wallet" | tail -n 1)/" "$TOML"
+    set_keys "operator.org$n" "party=org$n"
+    set_keys "host.n$n" "address=10.0.0.$n" coordinator=true "party=org$n"
 done
-grep -rl 'PRIVATE KEY' org[1-4] | xargs sha256sum > keys
+for n in 1 2 3 4; do step 'Found the deployment' ' --as ' "s/^quorate apply --as org1/apply_as org$n/"; done
+for n in 1 2 3 4; do waits "$n"; done
+grep -rl 'PRIVATE KEY' org[1-4]/{.config,agent,coordinator} | xargs sha256sum > keys
 
-# The founder has neither the others' folders nor any node's files.
-mkdir away
-mv org[2-4] away
-says '3 of 4 parties decide. They tolerate 1 dishonest party' \
-    step 'Found the deployment' 'join found' "s|/etc/neo|$PWD/chain|"
-for n in 2 3 4; do
-    step 'Found the deployment' 'charter sign' "s|org2/|away/org$n/|; s/org2.note/org$n.note/"
-done
-step 'Found the deployment' 'join grant'
-mv away/* .
+# No operator has any node's files. The first two get their certificates after the third has signed.
+says '3 of 4 parties decide. They tolerate 1 dishonest party' applies 1 'Found the deployment'
+for n in 2 3 4 1 2; do applies "$n" 'Found the deployment'; done
 mv elsewhere chain
-is_public -r prod ./*.request ./*.note ./*.grant
+is_public "$TOML"
 
 # org2 keeps its own start command and node configuration, and binds its RPC to localhost.
 sed s/10.0.0.2:10332/127.0.0.1:10332/ chain/n2.yml > chain/own.yml
 rm chain/n2.yml
 printf '#!/bin/sh\ntouch own-command-ran\nexec neo-go node --config-file own.yml\n' > start-validator
 chmod +x start-validator
-awk '/^```/ { inside = $0 == "```toml"; next } inside' docs/how-to/run-a-consortium.md |
-    sed "s|/usr/local/bin|$PWD|; s|/srv/neo/validator|$PWD/chain/own|" > own.toml
-says 'command = ."[^"]*/start-validator"' step 'Keep your own settings' 'dry-run'
-step 'Keep your own settings' 'confirm' "s/DIGEST/$(awk '$1 == "digest" { print $2 }' said)/"
+example run-a-consortium 'Keep your own settings' "s|/usr/local/bin|$PWD|; s|/srv/neo/validator|$PWD/chain/own|" |
+    cat "$TOML" - > own.toml
+says 'command = ."[^"]*/start-validator"' up_on 2 own.toml --dry-run
+up_on 2 own.toml --no-start
+for role in coordinator agent; do start "org2/$role/$role.toml"; done
 
-for n in 1 2 3 4; do accept_and_start "$n"; done
-step 'Found the deployment' '^export '
+for n in 1 3 4; do accept_and_start "$n"; done
+export QUORATE_CONFIG=org1/operator/config.toml
 sha256sum --check --quiet keys
 eventually voters 1 2 3 4
 for n in 1 2 3 4; do
-    step 'Found the deployment' 'start-member' "s/org1/org$n/; s/^/eventually ip netns exec org$n /"
+    step 'Found the deployment' 'start-member' "s/^sudo/eventually ip netns exec org$n/" "s|\$| --config org$n/agent/agent.toml|"
 done
 eventually healthy 4
 [ -e chain/own-command-ran ]
