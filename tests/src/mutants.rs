@@ -173,7 +173,7 @@ pub const ALL: &[Mutant] = &[
     mutant("any-adapter-acts", "authority", "other-adapter",
         "an agent executes a plan with another adapter than the one that was voted on"),
     mutant("join-trusts-any-recovery", "authority", "false-successor",
-        "`join` builds on a recovered charter that too few operators signed"),
+        "`apply` builds on a recovered charter that too few operators signed"),
     mutant("threshold-minus-one", "authority", "proposal-lifecycle",
         "a proposal is decided with one approval fewer than its class needs"),
     mutant("vote-counted-twice", "authority", "proposal-lifecycle",

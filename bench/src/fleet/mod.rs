@@ -1,6 +1,6 @@
 //! Measures the calls of an idle fleet, one recovery alone, and simultaneous recoveries in a fifth of its clusters.
 //!
-//! The charter has the settings of `quorate init`, and the global budget that `quorate join` gives so many clusters. The
+//! The charter has the settings of `quorate init`, and the global budget that `quorate apply` gives so many clusters. The
 //! agents are scripted, and make the calls of real ones at the same intervals. A recovery lasts from a member's detected
 //! failure until the report of its restart is acknowledged. Detection and the restart itself take no time here.
 

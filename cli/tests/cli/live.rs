@@ -164,7 +164,6 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
     refused(&["decision", "show", "99"], 1, "UNKNOWN_DECISION");
     refused(&["log", "checkpoint", "--prove", "99"], 2, "INDEX_OUT_OF_RANGE");
     refused(&["quorum", "transfer-leader", "--expect-leader", "9"], 7, "EXPECTATION_FAILED");
-    refused(&["quorum", "remove", "3"], 2, "BAD_ARGUMENT");
     // The slot is taken: `--dry-run` ends like the real call would.
     let busy = deployment.quorate(&[&with(&["--dry-run"])[..], &["-o", "json"]].concat());
     assert_eq!(busy.code, Some(7), "{}{}", busy.out, busy.err);
@@ -251,15 +250,25 @@ fn a_repeated_request_has_one_effect() {
 #[test]
 fn a_coordinator_joins_by_the_operators_charter_and_by_nothing_else() {
     let deployment = Site::without_members();
-    let key = deployment.file("cosign.pem");
-    let name = "example.org/prod/coordinator/4";
-    let make = ["key", "generate", "--purpose", "cosign", "--name", name, "--out", text(&key)];
-    quorate(&make).good();
-    let next = deployment.file("next.charter");
-    let vkey = key.with_extension("pem.vkey");
-    let charter = deployment.quorate(&["quorum", "add", text(&vkey), "--faults", "1"]).good();
+    let (file, next) = (deployment.prod().join("quorate.toml"), deployment.file("next.charter"));
+    let first = fs::read_to_string(&file).expect("the deployment's file");
+    let apply = ["apply", text(&file), "--out", text(&next), "--confirm=example.org/prod"];
+    // Two coordinators are too few.
+    let two = first.split("\n\n").filter(|table| !table.starts_with("[host.coordinator-3]"));
+    fs::write(&file, Vec::from_iter(two).join("\n\n")).expect("written");
+    assert!(deployment.quorate(&apply).code != Some(0) && !next.exists());
+
+    let port = quorate_harness::ports::block(2);
+    let host = "[charter]\nfaults = 1\n[host.c4]\naddress = \"127.0.0.1\"";
+    let four = format!("{first}\n{host}\ncoordinator = {port}\n");
+    fs::write(&file, &four).expect("written");
+    let folder = deployment.file("c4");
+    let up = ["up", text(&file), "--host", "c4", "--into", text(&folder), "--no-start"];
+    fs::write(&file, format!("{four}request = {}\n", deployment.json(&up)["request"]))
+        .expect("written");
+    deployment.quorate(&apply).good();
+    let charter = fs::read_to_string(&next).expect("the draft");
     assert!(charter.contains("\nepoch 2\n") && charter.contains("\nthreshold 3\n"), "{charter}");
-    fs::write(&next, charter).expect("written");
     let sign = |name: &str| {
         let key = deployment.prod().join("operators").join(name).join("key.pem");
         let note = quorate(&["sign", "--out", "-", "--key", text(&key), text(&next)]).good();

@@ -1,4 +1,4 @@
-//! The checks of `quorate join` and `coordinator init`.
+//! The checks of `quorate apply` and `quorate up`.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Origin;

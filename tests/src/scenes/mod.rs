@@ -237,7 +237,7 @@ pub const ALL: &[Scene] = &[
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
     scene("rolled-back", "a coordinator starts again after it has found its disk rolled back", rolled_back::play),
     scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
-    scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
+    scene("false-successor", "coordinators show `apply` forged charters", joining::false_successor),
     scene("watched", "a cluster without gates is to be restarted and declared dead", watched::play),
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),

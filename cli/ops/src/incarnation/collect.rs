@@ -302,7 +302,7 @@ fn find_agents(
         let (file, name) = (other.file.display(), &other.name);
         return Err(Failure::usage(format!("{file} configures {name}, of another deployment")));
     }
-    // The layouts of an installation and of `join`, then that of `init`.
+    // The layouts of an installation and of `up --into`, then that of `init`.
     let beside = |folder: &str| file::parent(&request.config).join("..").join(folder);
     let usual = [beside("agent").join("agent.toml"), PathBuf::from(AGENT_CONFIG)];
     let usual = usual.iter().filter_map(|path| load(path).ok());

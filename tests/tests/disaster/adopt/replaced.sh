@@ -5,6 +5,7 @@ describe << END
 arguments = ["--single-member"]
 END
 found
+set_keys cluster.kv armed=
 quorate system disarm "${KEYS[@]}"
 replace_n3
 says 'former host of n3 .* MUST NOT BOOT' quorate status
@@ -20,6 +21,8 @@ eventually quorate system arm "${KEYS[@]}"
 
 # The host of a removed member is remembered in the same way.
 quorate system disarm "${KEYS[@]}"
-quorate join approve --remove member/n2 "${KEYS[@]}"
+drop_tables host.n2
+set_keys cluster.kv.members n2=
+apply_file
 says 'former host of n2 .* MUST NOT BOOT' quorate status
 echo passed

@@ -55,7 +55,8 @@ agent 2
 sleep 8
 decide rejoin member:n2
 put 2 rejoined
-quorate key revoke operator/chen $KEYS $CONFIRM
+sed -i '/^\[operator.chen\]/,/^$/d' prod/quorate.toml
+quorate apply prod $KEYS $CONFIRM
 sleep 5
 N2=$(member 2)
 "#;

@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use quorate_attest::charter::Charter;
+use quorate_attest::text::Statement as _;
+use quorate_ops::{amendment, files};
 use quorate_tests::deployment::Options;
 use quorate_tests::{manual, ports};
 use rustix::process::Signal;
@@ -164,8 +167,12 @@ fn a_charter_opts_in_by_amendment_and_a_replaced_host_is_no_longer_awaited() {
         1,
         &format!("key generate --purpose cosign --name {network}/coordinator/4 --out @4.pem"),
     );
-    fs::write(site.0.root.join("next"), site.good(1, "quorum remove 3 --add @4.pem.vkey"))
-        .expect("a file");
+    let next = String::from_utf8(site.good(1, "charter show --next")).expect("text");
+    let mut next = Charter::parse(&next).expect("a charter");
+    next.coordinator.retain(|key| !key.name().as_str().ends_with("/3"));
+    next.coordinator.push(files::read_vkey(&site.0.root.join("4.pem.vkey")).expect("a key"));
+    let next = amendment::finish(&next).expect("a valid charter");
+    fs::write(site.0.root.join("next"), next.text()).expect("a file");
     for operator in [1, 2] {
         let note = site
             .good(operator, &format!("sign --out - @next --key @operators/o{operator}/key.pem"));

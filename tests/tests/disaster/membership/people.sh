@@ -30,6 +30,7 @@ example "$PAGE" 'Add an external validator' >> "$TOML"
 enrol auditor --key={prod/operators/ana,ben/operator,dana/operator}/key.pem
 is_public "$TOML"
 
+refused 'at least two' with_edit 'drop_tables operator.ben operator.dana' quorate apply "$TOML"
 # A key joins only once, so an outdated file brings none back.
 refused 'has left the charter, and cannot return' with_edit "set_keys operator.chen key=$old_chen" quorate apply "$TOML"
 with_edit "set_keys operator.ben key=$old_ben request=" says 'has left the charter' quorate apply "$TOML"

@@ -64,9 +64,8 @@ replace_n3() {
     stop prod/agent-n3
     mv "$(data 3)" lost-disk
     mkdir "$(data 3)"
-    quorate join request host3 --network "$NETWORK" --agent "n3=$(address 3)" --agent-port $((PORT + 14))
-    quorate join approve host3/join.request --replace agent/n3 "${KEYS[@]}"
-    quorate join accept host3 host3/join.grant
+    set_keys host.n3 "agent_port=$((PORT + 14))"
+    admit n3 host3
     sed -i '1i automation = "off"' host3/agent/agent.toml
     start host3/agent/agent.toml
     eventually test -e host3/agent/data/gate.state

@@ -44,10 +44,18 @@ impl Site {
 
     /// Enrols the program `auditor`, and returns its folder.
     fn enrol(&self) -> PathBuf {
-        self.succeeds("join request auditor --network example.org/prod --validator auditor --vote-only --out auditor.request");
-        self.amend("join approve auditor.request");
-        self.succeeds("join accept auditor auditor.grant");
-        self.place.path().join("auditor/operator")
+        let (place, file) = (self.place.path(), "quorate/quorate.toml");
+        let text = read(&place.join(file)) + "\n[operator.auditor]\nvote_only = true\n";
+        std::fs::write(place.join(file), text).expect("written");
+        let by_auditor = || {
+            let mut apply = isolated(quorate_tests::binary::quorate());
+            apply.current_dir(place).env("XDG_CONFIG_HOME", place.join("auditor"));
+            stdout(apply.args(["apply", file, "--as", "auditor"]))
+        };
+        by_auditor();
+        self.amend(&format!("apply {file}"));
+        by_auditor();
+        place.join("auditor/quorate/example.org_prod/auditor/operator")
     }
 
     /// Returns the id of the leading coordinator.

@@ -123,11 +123,14 @@ impl Site {
         panic!("an idle quorum goes on appending\n{}", self.deployment.logs());
     }
 
-    /// Removes a follower of four with `quorum remove` and kills it; `edit` changes the same
+    /// Removes a follower of four from the charter and kills it; `edit` changes the same
     /// amendment further. Returns once Raft has dropped it.
     pub(crate) async fn remove_coordinator(&mut self, id: u64, edit: impl FnOnce(&mut Charter)) {
-        let printed = self.deployment.stdout("o1", &["quorum", "remove", &id.to_string()]);
+        let printed = self.deployment.stdout("o1", &["charter", "show", "--next"]);
         let mut next = Charter::parse(&String::from_utf8_lossy(&printed)).expect("a charter");
+        next.coordinator.retain(|key| !key.name().as_str().ends_with(&format!("/{id}")));
+        next.faults = 0;
+        let mut next = quorate_ops::amendment::finish(&next).expect("a valid charter");
         edit(&mut next);
         let lines = self.operators[..3].iter().map(|party| party.signer().sign(&next)).collect();
         self.deployment.charter = Signed::new(next, lines);

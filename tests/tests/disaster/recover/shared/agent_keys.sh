@@ -24,7 +24,10 @@ eventually voters 1 2 3
 write 2 rotated
 
 # A revocation stops no member, and its next start needs a permit.
-eventually quorate key revoke agent/n3 "${KEYS[@]}"
+# The host keeps only its coordinator.
+drop_tables host.n3
+set_keys host.c3 address=127.0.0.1 "coordinator=$((PORT + 4))" coordinator_id=3
+eventually apply_file
 eventually refused "does not list this host's key" gate host3
 write 3 revoked
 gate host3 --wait-for-permit 2m > gate.out 2>&1 &

@@ -5,12 +5,13 @@ gate() { quorate gate --config "$1/agent/agent.toml"; }
 
 found "$SHORT"
 power_off host3
-quorate join request host4 --network "$NETWORK" --agent "n3=$(at 26)" --coordinator "$(at 10)" \
-    --agent-port $((PORT + 14))
+set_keys host.n3 "coordinator=$((PORT + 10))" "agent_port=$((PORT + 14))"
+set_keys cluster.kv.members "n3=$(at 26)"
+ask_to_join n3 host4
 eventually quorate charter show --next
-quorate join approve host4/join.request --replace coordinator/3,agent/n3 "${KEYS[@]}" > approve.out 2>&1
+apply_file > approve.out 2>&1
 key=$(grep -oE -m 1 'retired-[0-9a-f]{8}=attest:off' approve.out | cut -c 9-16)
-quorate join accept host4 host4/join.grant
+take_grant n3 host4
 sed -i '1i automation = "off"' host4/agent/agent.toml
 boot host4
 eventually voters 1 2 4
@@ -56,8 +57,11 @@ holds_all 1
 eventually says ' effective, accepted data loss: unknown declare-dead' quorate decision list
 quorate doctor > doctor.out || true
 [ "$(grep -c former-hosts doctor.out)" = 0 ]
-quorate join request host5 --network "$NETWORK" --agent "n1=$(at 28)" --agent-port $((PORT + 15))
-quorate join approve host5/join.request --replace agent/n1 "${KEYS[@]}" > approve.out 2>&1
+set_keys host.n1 coordinator= "agent_port=$((PORT + 15))"
+set_keys host.c1 address=127.0.0.1 "coordinator=$PORT" coordinator_id=1
+set_keys cluster.kv.members "n1=$(at 28)"
+ask_to_join n1 host5
+apply_file > approve.out 2>&1
 says 'no longer recorded on the host of coordinator 1' cat approve.out
 says 'former-hosts.* n1/' bash -c 'quorate doctor || true'
 quorate charter set "$(grep -oE -m 1 'kv/retired-[0-9a-f]{8}=attest:off' approve.out)" "${KEYS[@]}"

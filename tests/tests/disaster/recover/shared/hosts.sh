@@ -95,13 +95,12 @@ replace_disk() {
 grow_back() {
     local pair
     for pair in "$@"; do
-        quorate join request "host${pair%:*}" --network "$NETWORK" --agent "n${pair#*:}" \
-            --coordinator "$(at $((2 * ${pair%:*} + 2)))"
+        set_keys "host.n${pair#*:}" "coordinator=$((PORT + 2 * ${pair%:*} + 2))"
+        ask_to_join "n${pair#*:}" "host${pair%:*}"
     done
-    quorate join approve "host${1%:*}/join.request" "host${2%:*}/join.request" \
-        --replace "agent/n${1#*:},agent/n${2#*:}" "${KEYS[@]}"
+    apply_file
     for pair in "$@"; do
-        quorate join accept "host${pair%:*}" "host${pair%:*}/join.grant"
+        take_grant "n${pair#*:}" "host${pair%:*}"
         boot "host${pair%:*}"
     done
     eventually has_two_followers
