@@ -17,7 +17,7 @@ use crate::deployment::{
     member_endpoint,
 };
 use crate::failure::Failure;
-use crate::join::{Cluster, Query};
+use crate::join::Cluster;
 
 /// The keys besides those of [`KEYS`].
 const GENERAL: [&str; 8] =
@@ -288,12 +288,11 @@ fn as_keys(message: &str) -> String {
 }
 
 impl DeploymentFile {
-    /// Describes the cluster of `query`. Its members and their places are always the file's.
+    /// Describes the cluster `name` for a draft or a grant.
     ///
     /// # Errors
     /// The file has no such cluster.
-    pub fn describe(&self, query: &Query) -> Result<Cluster, Failure> {
-        let name = &query.cluster;
+    pub fn describe(&self, name: &ClusterId) -> Result<Cluster, Failure> {
         let cluster = self.cluster(name).ok_or_else(|| {
             Failure::config(format!("{}: has no table [cluster.{name}]", self.path.display()))
         })?;

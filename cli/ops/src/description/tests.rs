@@ -2,7 +2,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::leaf::Leaf;
 
 use super::*;
-use crate::join;
+use crate::join::Newcomer;
 
 const TRIAL: &str = "network = 'example.org/trial'\nvoters = ['ana', 'ben']\ncoordinators = 3\n\
                      port = 7700\n[host.a.action.hello]\ncommand = ['true']\n";
@@ -166,19 +166,13 @@ fn an_operators_key_is_added_and_replaced_without_touching_other_text() {
     for attempt in ["first", "second"] {
         let (file, home) = (DeploymentFile::read(&path).unwrap(), folder.path().join(attempt));
         let roles = Roles { operator: "ben".parse().ok(), ..Roles::default() };
-        let line = new_request(&home, &file.network, &roles);
+        let line = Newcomer::prepare(&home, &file.network, &roles).unwrap().line;
         let key = files::read_public(&home.join("operator/key.pem")).unwrap();
         let changed = file.with_operator("ben", &key, &line).unwrap();
         assert_eq!(changed.operators[0].request.as_ref(), Some(&line));
         let added = format!("on leave\nkey = \"{key}\"\nrequest = \"{line}\"");
         assert_eq!(files::read_edited(&path).unwrap(), text.replace("on leave", &added));
     }
-}
-
-fn new_request(home: &Path, network: &NetworkName, roles: &Roles) -> RequestLine {
-    let out = home.join("join.request");
-    join::request(home, network, roles, &out).unwrap();
-    RequestLine::new(files::read_note(&out).unwrap(), Digest::of(b"")).unwrap()
 }
 
 #[test]

@@ -19,12 +19,12 @@ use quorate_attest::shell;
 use quorate_platform::identity::Role;
 
 pub use self::removal::Removal;
-use super::cluster::{Cluster, Describe, Place, Query};
+use super::cluster::{Cluster, Describe};
 use super::keys::Roles;
 use super::request::{AgentRole, CoordinatorRole, Keys, MemberName, PartyRole, Request};
+use crate::amendment;
 use crate::deployment::{self, HostPort, faults_default};
 use crate::failure::Failure;
-use crate::{amendment, files};
 
 /// The state of a running deployment, as far as joining needs it.
 #[derive(Debug, Clone)]
@@ -73,11 +73,6 @@ impl Standing {
     pub(crate) fn has_dropped(&self, request: &Request) -> bool {
         let unlisted = request.unlisted_in(&self.charter);
         unlisted.is_some_and(|it| it.keys().any(|(_, keys)| self.has_used(keys.signing.public())))
-    }
-
-    /// Returns whether the charter in force lists every key of `requests`.
-    pub fn lists(&self, requests: &[Request]) -> bool {
-        requests.iter().all(|request| request.is_listed_in(&self.charter))
     }
 }
 
@@ -170,7 +165,7 @@ impl Draft {
                 return Err(Failure::usage(format!(
                     "the {role} key of a request is or was in the charter, and a key joins only once"
                 ))
-                .help("`quorate join grant` answers an approved request; otherwise make a new one"));
+                .help("run `quorate up --replace` on that host"));
             }
         }
         removals.iter().try_for_each(|removal| editor.remove(removal))?;
@@ -188,8 +183,8 @@ impl Draft {
         Ok(Self { charter: finish(&charter)?, warnings })
     }
 
-    /// Drafts the first charter of a deployment, with the settings of `init`. Also returns a sentence
-    /// that says whether it has parties, and why.
+    /// Drafts the first charter of a deployment, with the settings of `init`. It has parties if the
+    /// requests name them. The caller sets the salt of its origin.
     ///
     /// # Errors
     /// A member has no request, or the charter would be invalid.
@@ -197,25 +192,11 @@ impl Draft {
         network: &NetworkName,
         cluster: &ClusterId,
         requests: &[Request],
-        faults: Option<u32>,
-        is_one_team: bool,
         describe: Describe<'_>,
-    ) -> Result<(Self, String), Failure> {
-        if network.as_str().split('/').any(|part| part == "demo") {
-            return Err(Failure::usage(
-                "a network name with the part `demo` is reserved for the demo",
-            ));
-        }
-        let query = Query {
-            cluster: cluster.clone(),
-            places: BTreeMap::new(),
-            members: None,
-            program: None,
-        };
-        let described = describe(&query)?;
-        let mut salt = [0; 16];
-        files::random(&mut salt)?;
-        let origin = Origin { network: network.clone(), incarnation: Incarnation::MIN, salt };
+    ) -> Result<Self, Failure> {
+        let described = describe(cluster)?;
+        let (incarnation, salt) = (Incarnation::MIN, [0; 16]);
+        let origin = Origin { network: network.clone(), incarnation, salt };
         let keys = deployment::charter::Keys::default();
         let empty = deployment::charter::first(&described.deployment(network), origin, &keys);
         let empty = empty.map_err(invalid)?;
@@ -231,24 +212,21 @@ impl Draft {
         editor.add(requests, describe)?;
         editor.check_new_cluster(&described)?;
         let Editor { mut charter, warnings, .. } = editor;
-        if charter.coordinator.is_empty() || charter.operator.is_empty() {
-            return Err(Failure::usage(
-                "a deployment needs requests of coordinators and operators",
-            ));
+        if charter.coordinator.is_empty() {
+            return Err(Failure::usage("a deployment needs 3, 4, 5 or 7 coordinators")
+                .help("add `coordinator = true` to that many hosts"));
         }
-        let (has_parties, choice) = parties::are_founded(requests, is_one_team)?;
-        if has_parties {
+        if requests.iter().any(|request| request.party.is_some()) {
             charter.set_parties();
         }
         parties::assign(&mut charter, &empty, requests)?;
         parties::check_operators(&charter)?;
         let count = u16::try_from(charter.coordinator.len()).unwrap_or(u16::MAX);
         // A dishonest party runs a dishonest coordinator, so five do not trade that for a second crash.
-        let default =
+        charter.faults =
             if charter.has_parties() { faults_max(&charter) } else { faults_default(count) };
-        charter.faults = faults.unwrap_or(default);
         check_addresses(&charter, BTreeMap::new())?;
-        Ok((Self { charter: finish(&charter)?, warnings }, choice))
+        Ok(Self { charter: finish(&charter)?, warnings })
     }
 }
 
@@ -261,9 +239,9 @@ fn faults_max(charter: &Charter) -> u32 {
 fn finish(charter: &Charter) -> Result<Charter, Failure> {
     amendment::finish(charter).map_err(|failure| match charter.coordinators() {
         0..3 if charter.has_parties() => failure
-            .help("add a request for another coordinator; any of the parties may run a second one"),
+            .help("give another host a coordinator; any of the parties may run a second one"),
         8.. if charter.has_parties() => failure.help(
-            "a party needs no coordinator of its own: make its request without --coordinator",
+            "a party needs no coordinator of its own: remove `coordinator` from its host",
         ),
         _ => failure,
     })
@@ -303,14 +281,6 @@ struct Editor<'a> {
 
 impl Editor<'_> {
     fn add(&mut self, requests: &[Request], describe: Describe<'_>) -> Result<(), Failure> {
-        let network = self.charter.origin.network.clone();
-        if let Some(other) = requests.iter().find(|request| request.network != network) {
-            return Err(Failure::usage(format!(
-                "a request is for the network {}, not for {network}",
-                other.network
-            ))
-            .help("make it again with the right --network"));
-        }
         let mut agents = BTreeMap::<ClusterId, Vec<_>>::new();
         for agent in requests.iter().filter_map(|request| request.agent.as_ref()) {
             agents.entry(agent.0.member.cluster_in(self.old)?).or_default().push(agent);
@@ -348,7 +318,7 @@ impl Editor<'_> {
             if self.old.shares_hosts() {
                 self.warnings.push(format!(
                     "coordinator {id} is recorded with a host of its own; if a member runs there, \
-                     make the request again with --beside MEMBER"
+                     give both one table [host.NAME]"
                 ));
             }
             return Ok(());
@@ -356,7 +326,7 @@ impl Editor<'_> {
         let (cluster, member) = (beside.cluster_in(&self.charter)?, &beside.member);
         if self.charter.member(&cluster, member).is_none() {
             return Err(Failure::usage(format!(
-                "--beside {beside}: the charter has no such member"
+                "the charter has no member {beside}"
             )));
         }
         if self.shares_hosts {
@@ -378,16 +348,7 @@ impl Editor<'_> {
         agents: &[&(AgentRole, Keys)],
         describe: Describe<'_>,
     ) -> Result<(), Failure> {
-        let mut query = Query::of(self.old, cluster);
-        for (AgentRole { member, address, port, .. }, _) in agents {
-            let Some(client) = address.clone() else { continue };
-            let agent = port.map(|port| HostPort { host: client.host.clone(), port });
-            query.places.insert(member.member.clone(), Place { client, agent });
-            if let Some(listed) = &mut query.members {
-                listed.insert(member.member.clone());
-            }
-        }
-        let described = describe(&query)?;
+        let described = describe(cluster)?;
         let is_new = self.charter.cluster(cluster).is_none();
         if is_new {
             self.add_cluster(&described)?;
@@ -400,10 +361,8 @@ impl Editor<'_> {
                 self.charter.member.push(MemberLine { cluster, member, domain: None });
             }
             if let Some(client) = &role.address {
-                let agent = described.agents.get(member).ok_or_else(|| {
-                    Failure::usage(format!("the agent of {member} has no port"))
-                        .help("make the request again with --agent-port")
-                })?;
+                let agent = described.agents.get(member);
+                let agent = agent.ok_or_else(|| invalid(format!("{member} has no host")))?;
                 let address =
                     MemberAddress { client: client.to_string(), agent: agent.to_string(), probes };
                 self.charter.set_member_address(cluster, member, &address).map_err(invalid)?;
@@ -416,7 +375,8 @@ impl Editor<'_> {
                     format!(
                         "Quorate cannot fence the new host of {member} yet. On each other agent, make \
                          [adapter.fence.devices.{member}] control it, set host_key = \"{}\" there, and \
-                         restart the agent. Also correct the fence options in cluster-{cluster}.toml. \
+                         run `quorate up`. Those keys belong into [host.NAME.agent], and the fence options into \
+                         [cluster.{cluster}]. \
                          `quorate doctor` lists the devices that do not count",
                         key.id()
                     )
@@ -468,7 +428,7 @@ impl Editor<'_> {
         let Some(address) = address else {
             self.warnings.push(format!(
                 "{member} stays recorded on the host of coordinator {id}; if it is on another \
-                 machine now, make the request again with --agent {member}=HOST:PORT"
+                 machine now, run `quorate charter set {cluster}/host-{id}=unset`"
             ));
             return;
         };
@@ -532,9 +492,7 @@ impl Editor<'_> {
                 "the new cluster {cluster} needs a request from the agents of {}",
                 missing.join(", ")
             ))
-            .help(format!(
-                "run `quorate join request` with --agent {cluster}/MEMBER on each host"
-            )));
+            .help("run `sudo quorate up` on each of their hosts"));
         }
         described.playbooks.iter().try_for_each(|pinned| {
             let checked = pinned.playbook.check(&self.charter, cluster);
@@ -564,7 +522,7 @@ fn check_addresses(
                 return Err(Failure::usage(format!(
                     "coordinator {other} and the new coordinator {id} would both use {address}"
                 ))
-                .help(format!("add --replace coordinator/{other}, or request another port")));
+                .help("give that host's `coordinator` another port"));
             }
         }
     }
@@ -573,7 +531,7 @@ fn check_addresses(
 
 fn taken(role: Role, id: impl Display) -> Failure {
     Failure::usage(format!("the charter already has the {role} {id}"))
-        .help(format!("add --replace {role}/{id} to replace its key, and give each request once"))
+        .help("name each of them once in the file")
 }
 
 fn invalid(error: impl Display) -> Failure {

@@ -1,14 +1,9 @@
 //! Adds and replaces coordinators, agents and operators, whose keys never leave their hosts.
 //!
-//! 1. [`request`] generates the keys on the newcomer's host and writes a public [`Request`].
+//! 1. A [`Newcomer`] generates its keys, and a public [`Request`] that fits on one line.
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
-//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. An
-//!    operator signs it.
-//! 4. [`Offer::accept`] completes the newcomer's folders, with empty stores. With parties, the
-//!    host's owner first agrees to its settings (`offer`).
-//!
-//! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
-//! operator has signed (`signed_grant`).
+//! 3. [`Grant::certify`] adds the certificates to that charter, and an operator signs the grant.
+//! 4. The newcomer verifies it against its own [`Trust`], and completes its folders, with empty stores.
 
 pub(crate) mod accept;
 mod cluster;
@@ -21,8 +16,6 @@ mod legacy;
 mod line;
 pub mod materials;
 mod newcomer;
-mod offer;
-mod own_settings;
 mod party_folder;
 mod prepared;
 mod remote;
@@ -31,15 +24,13 @@ pub(crate) mod signed_grant;
 mod trust;
 
 pub use accept::{Accepted, Joined, Settings, create_store};
-pub use cluster::{Cluster, Describe, Place, Query};
+pub use cluster::{Cluster, Describe};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub use keys::{Roles, replacement_steps, request};
 pub(crate) use keys::{is_other_file, key_name};
 pub use line::RequestLine;
 pub use newcomer::{Admission, Newcomer};
-pub use offer::Offer;
-pub(crate) use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};
 pub use signed_grant::may_grant;

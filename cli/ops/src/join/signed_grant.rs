@@ -5,7 +5,6 @@ use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
-use quorate_client::authorities::has_enough_signers;
 
 use super::grant::{Envelope, Grant};
 use super::request::Request;
@@ -60,14 +59,6 @@ pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<V
     let envelope = Envelope::new(approve(&grant, request, signer)?, grant);
     // Strings, lists and maps with string keys always serialise.
     Ok(serde_json::to_vec(&envelope).unwrap_or_default())
-}
-
-/// Returns the operator who has signed `grant`, if enough operators have signed its `charter`.
-pub(super) fn signer(grant: &Grant, charter: &Signed<Charter>) -> Result<KeyName, String> {
-    if !has_enough_signers(&charter.statement, charter).map_err(|why| chain(&why))? {
-        return Err("too few operators have signed its charter".to_owned());
-    }
-    approval(grant, &charter.statement).map(|(signer, _)| signer)
 }
 
 /// Returns the operator who has signed `grant`, and the fingerprint of the request that it answers.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::{Charter, CoordinatorAddress};
-use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::id::{ClusterId, Digest, MemberId};
 use quorate_attest::signed::Signed;
 use quorate_platform::file::{self, Replace};
 use quorate_proto::client::grant_topic;
@@ -13,7 +13,7 @@ use super::Applicant;
 use crate::description::DeploymentFile;
 use crate::door::Doors;
 use crate::failure::Failure;
-use crate::join::{self, Grant, Issuer, Query};
+use crate::join::{self, Grant, Issuer};
 use crate::mailbox::Mailboxes;
 use crate::round::{Carrier, Pending};
 use crate::session::Session;
@@ -149,8 +149,8 @@ impl<'a> Delivery<'a> {
             trusted.push('\n');
             trusted.extend(requests.filter_map(|line| line.request.authority_pem()));
         }
-        let describe = |query: &Query| {
-            let mut cluster = self.file.describe(query)?;
+        let describe = |name: &ClusterId| {
+            let mut cluster = self.file.describe(name)?;
             cluster.directory = self.authority.unwrap_or(file::parent(&self.file.path)).to_owned();
             Ok(cluster)
         };

@@ -11,7 +11,7 @@ use quorate_proto::names::last;
 use super::{Applicant, values};
 use crate::description::{DeploymentFile, Host};
 use crate::failure::Failure;
-use crate::join::{Draft, Query, Removal, Request, Standing};
+use crate::join::{Draft, Removal, Request, Standing};
 use crate::{amendment, tls};
 
 /// The result of comparing the file with the charter.
@@ -256,12 +256,12 @@ impl<'a> Plan<'a> {
         let Some(old) = old else { return Ok(()) };
         for line in &old.cluster {
             let Some(cluster) = file.cluster(&line.name) else {
-                self.removals.push(Removal::of_cluster(&line.name));
+                self.removals.push(Removal::Cluster(line.name.clone()));
                 continue;
             };
             for member in old.members(&line.name).map(|it| &it.member) {
                 if cluster.member(member).is_none() {
-                    self.removals.push(Removal::of_member(&line.name, member));
+                    self.removals.push(Removal::Member(line.name.clone(), member.clone()));
                 } else if file.host_of(&line.name, member).is_none() {
                     self.remove_agent(&line.name, member);
                 }
@@ -311,7 +311,7 @@ impl<'a> Plan<'a> {
 
     fn draft(self) -> Result<Draft, Failure> {
         let Self { file, requests, removals, .. } = &self;
-        let describe = |query: &Query| file.describe(query);
+        let describe = |cluster: &ClusterId| file.describe(cluster);
         let drafted = match self.standing {
             Some(standing) if requests.is_empty() && removals.is_empty() => {
                 let charter = amendment::finish(&amendment::next(&standing.charter)?)?;
@@ -322,9 +322,7 @@ impl<'a> Plan<'a> {
                 let first = file.clusters.first().ok_or_else(|| {
                     file.refuse(file.line(&["host"]), "no host has a member or an action")
                 })?;
-                let is_one_team = file.operators.iter().all(|it| it.party.is_none());
-                Draft::founding(&file.network, &first.name, requests, None, is_one_team, &describe)
-                    .map(|(draft, _)| draft)
+                Draft::founding(&file.network, &first.name, requests, &describe)
             }
         };
         let mut draft = drafted.map_err(|failure| file.blame(&failure))?;

@@ -307,6 +307,38 @@ fn parties_pin_their_first_operators_authorities_and_leave_whole() {
 }
 
 #[test]
+fn a_removed_party_leaves_no_line_behind_and_the_numbers_follow() {
+    for (count, gone, keeps_member, faults, threshold, least) in [
+        (4, &[4][..], false, 0, 2, "2"),
+        (4, &[4], true, 0, 2, "2"),
+        (5, &[4], false, 1, 3, "3"),
+        (7, &[4], false, 1, 4, "4"),
+        (7, &[4, 7], false, 1, 4, "3"),
+    ] {
+        let mut site = Site::new(count, |n| format!("party = 'org{n}'"));
+        site.edit("adapter = 'etcd'", "adapter = 'etcd'\narmed = true");
+        site.apply();
+        for n in gone {
+            site.remove(&format!("operator.o{n}"), "");
+            site.remove(&format!("host.n{n}"), "");
+            if keeps_member {
+                site.assert_stops_at("[", "would have no operator");
+            }
+            site.remove("cluster.kv", &format!("members.n{n}"));
+        }
+        site.apply();
+        let charter = site.charter();
+        let floor = charter.rule(&charter.cluster[0].name, "min-healthy").unwrap().as_str();
+        assert_eq!((charter.faults, charter.threshold, floor), (faults, threshold, least));
+        let text = charter.text();
+        // A random key in Base64 may contain a short trace such as `/4+`.
+        for trace in [" org4", "-org4", "/o4+", " n4 ", " n4\n", "coordinator/4+", "-4 "] {
+            assert!(!text.contains(trace), "{gone:?}: {trace:?} is in\n{text}");
+        }
+    }
+}
+
+#[test]
 fn the_frozen_records_of_all_versions_become_valid_tables() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
     for (folder, cluster) in

@@ -11,60 +11,6 @@ use crate::failure::Failure;
 use crate::join::request::{PartyRole, Request};
 use crate::tls;
 
-/// Returns whether the requests of a first charter found parties, and a sentence that says why.
-pub(super) fn are_founded(
-    requests: &[Request],
-    is_one_team: bool,
-) -> Result<(bool, String), Failure> {
-    let roles = |request: &Request| request.roles().join(", ");
-    if let Some(party) = requests.iter().find_map(Request::party) {
-        if is_one_team {
-            return Err(Failure::usage(format!("--one-team: a request names the party {party}"))
-                .help("leave out --one-team, or make the requests again without --party"));
-        }
-        return match requests.iter().find(|request| request.party.is_none()) {
-            None => {
-                Ok((true, "The requests name parties, and each party has one vote.".to_owned()))
-            }
-            Some(request) => Err(Failure::usage(format!(
-                "the request for {} names no party, although others do",
-                roles(request)
-            ))
-            .help("make it again with --party NAME")),
-        };
-    }
-    // A key that only votes must not turn several organisations into one team unnoticed.
-    let (owners, others): (Vec<_>, Vec<_>) =
-        requests.iter().partition(|it| own_party(it).is_some());
-    let is_voter = |it: &&Request| it.agent.is_none() && it.coordinator.is_none();
-    if !is_one_team && owners.len() > 1 && !others.is_empty() && others.iter().all(is_voter) {
-        return Err(Failure::usage("a request for a key that only votes names no party").help(
-            "found without it, and let it join afterwards with --party NAME; or add --one-team",
-        ));
-    }
-    let why = if is_one_team {
-        "--one-team says so".to_owned()
-    } else if let Some(request) = requests.iter().find(|it| own_party(it).is_none()) {
-        format!("the request for {} has no operator with full rights", roles(request))
-    } else if requests.len() < 2 {
-        "there is only one request".to_owned()
-    } else {
-        let chosen = "Each request has an operator, so each becomes a party with one vote. If they \
-                      all belong to one team, found again in a new directory, with --one-team.";
-        return Ok((true, chosen.to_owned()));
-    };
-    let chosen = format!(
-        "The deployment is one team without parties, because {why}. Any of its operators can veto \
-         or pause. Separate organisations make their requests with --party NAME."
-    );
-    Ok((false, chosen))
-}
-
-/// Returns the party that `request` would be by itself, which is named after its operator.
-fn own_party(request: &Request) -> Option<Domain> {
-    request.operator.as_ref().filter(|_| !request.only_votes)?.0.as_str().parse().ok()
-}
-
 /// Records the owner and the rights of everything that `requests` have added to `charter`.
 pub(super) fn assign(
     charter: &mut Charter,
@@ -75,19 +21,15 @@ pub(super) fn assign(
         limit_to_votes(charter, request)?;
     }
     if !charter.has_parties() {
-        let Some(party) = requests.iter().find_map(Request::party) else { return Ok(()) };
-        return Err(Failure::usage(format!(
-            "a request names the party {party}, but the charter has no parties"
-        ))
-        .help(
-            "make it again without --party, or see docs/how-to/run-a-consortium.md to adopt them",
-        ));
+        return Ok(());
     }
     // Parties that were adopted, or that no request named, may share one authority.
     let pins_authorities = !old.has_parties() || tls::has_pins(old);
     let mut owners = Vec::new();
     for request in requests {
-        let party = owner(charter, old, request)?;
+        let party = request.party().cloned().ok_or_else(|| {
+            Failure::usage(format!("the {} names no party", request.roles().join(", ")))
+        })?;
         give(charter, request, &party);
         let brought = request.party.as_ref().filter(|role| !role.authority.is_empty());
         if let Some(role) = brought.filter(|_| pins_authorities) {
@@ -101,11 +43,7 @@ pub(super) fn assign(
             return Err(Failure::usage(format!(
                 "a request of the party {party} names {name}, which belongs to the party {other}"
             ))
-            .help(if request.party.is_none() && !old.has_parties() {
-                "add --one-team, or make the requests again with --party NAME"
-            } else {
-                "make it again with a name of its own, or with the right --party"
-            }));
+            .help("choose a name of its own, or correct its `party`"));
         }
     }
     Ok(())
@@ -118,39 +56,6 @@ fn limit_to_votes(charter: &mut Charter, request: &Request) -> Result<(), Failur
         return Ok(());
     };
     charter.set_only_votes(&line).map_err(|_| too_long("operator", name.as_str(), 56))
-}
-
-/// Returns the party that `request` names, or else the owner of what it replaces, or else its own.
-fn owner(charter: &Charter, old: &Charter, request: &Request) -> Result<Domain, Failure> {
-    // Founders replace nothing.
-    let founder = || own_party(request).filter(|_| !old.has_parties());
-    if let Some(party) = request.party().cloned().or_else(founder) {
-        return Ok(party);
-    }
-    let inherited = || Some(possessions(charter, request).into_iter().next()?.1);
-    let of_replaced_coordinator = || {
-        let mut removed = old.node_ids().filter(|id| charter.node_ids().all(|kept| kept != *id));
-        let is_alone = request.agent.is_none() && request.operator.is_none();
-        let id = removed.next().filter(|_| is_alone && removed.next().is_none())?;
-        old.party_of_coordinator(id)
-    };
-    // An operator without a host may well work for a party that exists, and must not add a vote to it.
-    let has_host = request.agent.is_some() || request.coordinator.is_some();
-    let newcomer = || {
-        let party = own_party(request).filter(|party| !old.parties().contains(party));
-        party.filter(|_| has_host && !tls::has_pins(old))
-    };
-    inherited().or_else(of_replaced_coordinator).or_else(newcomer).ok_or_else(|| {
-        Failure::usage(format!(
-            "the charter has parties, and the request for {} names none",
-            request.roles().join(", ")
-        ))
-        .help(if tls::has_pins(old) {
-            "make it again with --party NAME; an existing party also adds --authority DIR"
-        } else {
-            "make it again with --party NAME"
-        })
-    })
 }
 
 /// Returns the members and the operator that `request` names, each with its owner if it has one.
@@ -214,8 +119,8 @@ fn pin_authority(
             "a request of the party {party} has another TLS authority than that party"
         ))
         .help(
-            "make it again in a new directory, and add --authority DIR, the folder with the party's \
-             ca.pem; a new party needs a name of its own",
+            "remove that key from the file and move its folder away, then repeat `quorate apply --as NAME` \
+             with --authority DIR, the folder with the party's ca.pem; a new party needs a name of its own",
         ));
     }
     let known = charter.parties();
@@ -226,14 +131,14 @@ fn pin_authority(
         return Err(Failure::usage(format!(
             "the parties {party} and {other} would share a TLS authority, so each could pose as the other"
         ))
-        .help("make the request again in a new directory, without --authority"));
+        .help("make that operator's key again in a new folder, without --authority"));
     }
     charter.set_authority(party, digest).map_err(|_| too_long("party", party.as_str(), 53))
 }
 
 fn too_long(what: &str, name: &str, bytes_max: usize) -> Failure {
     Failure::usage(format!("the name of the {what} {name} has more than {bytes_max} bytes"))
-        .help("make the request again with a shorter one")
+        .help("choose a shorter one")
 }
 
 /// Refuses a party that owns something, but has no operator who can sign for it.
@@ -252,8 +157,7 @@ pub(super) fn check_operators(charter: &Charter) -> Result<(), Failure> {
     owners.find(|party| !can_sign(party)).map_or(Ok(()), |party| {
         Err(Failure::usage(format!("the party {party} would have no operator who can sign for it"))
             .help(format!(
-                "add a request with --party {party} --operator NAME, or remove all that it owns \
-                 with --remove party/{party}"
+                "add an operator with party = \"{party}\" and a key, or remove its hosts and members too"
             )))
     })
 }
