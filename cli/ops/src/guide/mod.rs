@@ -13,7 +13,6 @@ mod disks;
 pub mod intent;
 pub mod late_vote;
 pub mod limits;
-pub mod newcomer;
 pub mod plan_draft;
 mod preflight;
 pub mod propose;

@@ -78,6 +78,9 @@ pub(super) fn approval(grant: &Grant, charter: &Charter) -> Result<(KeyName, Dig
 mod tests {
     use std::path::Path;
 
+    use quorate_attest::charter::RuleLine;
+    use quorate_attest::operator_statement::Scope;
+
     use super::*;
     use crate::files;
     use crate::join::{RequestLine, Trust};
@@ -86,6 +89,21 @@ mod tests {
         let folder =
             Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/signed-grant-1");
         files::read_edited(&folder.join(name)).unwrap()
+    }
+
+    #[test]
+    fn a_charter_with_the_frozen_pins_of_commands_still_verifies() {
+        let mut world = quorate_world::World::new();
+        let (mut next, pins) = (world.next_charter(), frozen("../pins-1/rules"));
+        for line in pins.lines() {
+            let [_, _, rule, value] = Vec::from_iter(line.split(' '))[..] else { panic!("{line}") };
+            let (rule, value) = (rule.parse().unwrap(), value.parse().unwrap());
+            next.rule.push(RuleLine { scope: Scope::All, rule, value });
+        }
+        next.rule.sort_by_cached_key(ToString::to_string);
+        let operators = ["ana", "ben"].map(|id| quorate_world::note_signer("operator", id));
+        world.enact(Charter::parse(&next.text()).unwrap(), &operators);
+        assert!(pins.lines().all(|line| world.history.charter().text().contains(line)));
     }
 
     #[test]
