@@ -780,7 +780,7 @@ pub const ALL: &[Mutant] = &[
         "a device that has never said on fences a member"),
     mutant("restores-a-second-writer", "one-writer", "whole-cluster",
         "a writer's data is restored beside a running writer"),
-    simulated("veto-ignored-after-approval", "veto-final",
+    mutant("veto-ignored-after-approval", "veto-final", "empty-rejoin",
         "a veto of an approved proposal is acknowledged but has no effect"),
     mutant("bar-ends-without-recovery", "veto-final", "bars",
         "automation repeats a vetoed repair during the same failure"),

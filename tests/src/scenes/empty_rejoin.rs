@@ -1,9 +1,11 @@
-//! Two of three operators approve a rejoin. Only one that gives nothing up may skip the veto window.
+//! Two of three operators approve a rejoin. Only one that gives nothing up may skip the veto window,
+//! and a veto ends the others.
 
 use std::fs;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
+use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::GateConfig;
 use quorate_member::primitive::{Action, ConditionResult};
@@ -22,7 +24,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         (&["accept-loss any", "contents empty"], false),
         (&["contents empty"], false),
     ] {
-        let (replicas, is_decided) = approve(chance.clone(), params);
+        let (mut replicas, proposal, is_decided) = approve(chance.clone(), params);
         if is_decided && !may_skip {
             broken.push(format!("authority: a rejoin with {params:?} had no veto window"));
         } else if may_skip && !is_decided {
@@ -30,13 +32,17 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         } else if is_decided && proceeds_on_data(&replicas) {
             broken.push("last-copy: a rejoin without a veto window replaces data".to_owned());
         }
+        if !is_decided {
+            replicas.veto("chen", &proposal);
+            replicas.live(Span::from_secs(30));
+        }
         broken.extend(replicas.into_violations());
     }
     broken
 }
 
 /// Declares n2 dead and approves its rejoin. Also returns whether that is decided at once.
-fn approve(chance: Seed, params: &[&str]) -> (Replicas, bool) {
+fn approve(chance: Seed, params: &[&str]) -> (Replicas, Proposal, bool) {
     let mut replicas = Replicas::found(chance, |_| {});
     replicas.live(Span::from_secs(5));
     let declaration = declare(&mut replicas);
@@ -50,7 +56,7 @@ fn approve(chance: Seed, params: &[&str]) -> (Replicas, bool) {
         Draft { by: "ana", kind: Kind::Readmit, target: "member:n2", executors: &["n2"], params };
     let proposal = replicas.draft(&draft, Span::from_secs(120));
     let is_decided = replicas.put_to_vote(&proposal, &["ana", "ben"]);
-    (replicas, is_decided)
+    (replicas, proposal, is_decided)
 }
 
 /// Returns whether the executor would go on with the newest decision after data has appeared.
