@@ -295,32 +295,30 @@ fn next_steps(args: &Guarding, deployment: &Deployment) -> Vec<String> {
     let system = systems::profile(deployment.adapter.as_str());
     let is_shared = system.is_some_and(|system| system.shared_engine.is_some());
     let is_independent = systems::is_independent(deployment.adapter.as_str());
-    let install = |kind, role: &str, id: &dyn std::fmt::Display, host: &str| {
-        let install = shell::command(["quorate-install", kind, &format!("{dir}/{role}-{id}")]);
-        format!("{install} && systemctl enable --now quorate-{role}  # as root on {host}")
+    let install = |role: &str, id: &dyn std::fmt::Display, host: &str| {
+        format!("{}  # as root on {host}", shell::quorate("up").argument(format!("{dir}/{role}-{id}")))
     };
     let unit_of = |member: &Member| member.include.as_ref()?.unit.clone();
     let adopts_units =
         args.common.watch && deployment.members.iter().any(|it| unit_of(it).is_some());
-    // The installer sets up one coordinator on a host.
+    // `up` installs one coordinator on a host.
     let hosts = BTreeSet::from_iter(deployment.coordinators.iter().map(|at| &at.host));
     let installs_coordinators = adopts_units && hosts.len() == deployment.coordinators.len();
     let copy = "# Copy each of these folders, and no other, to its host, and give its path there.";
     let mut steps = Vec::from_iter(adopts_units.then(|| copy.to_owned()));
     steps.extend(deployment.coordinators.iter().zip(1..).map(|(at, id)| {
         if installs_coordinators {
-            install("coordinator", "coordinator", &id, &at.host)
+            install("coordinator", &id, &at.host)
         } else {
             command("coordinator run", "coordinator", &id)
         }
     }));
     steps.extend(deployment.members.iter().map(|member| {
-        let kind = match unit_of(member) {
-            Some(_) if file.is_some() => "unit",
-            Some(unit) if adopts_units => system::installer_kind(&unit),
-            Some(_) | None => return command("agent run", "agent", &member.name),
-        };
-        install(kind, "agent", &member.name, member.name.as_str())
+        if unit_of(member).is_some() && (file.is_some() || adopts_units) {
+            install("agent", &member.name, member.name.as_str())
+        } else {
+            command("agent run", "agent", &member.name)
+        }
     }));
     let is_founded = !args.common.watch && file.is_some_and(SystemFile::needs_first_start);
     let started = deployment.members.iter().filter(|_| !is_founded && !args.common.watch);

@@ -136,7 +136,7 @@ fn the_daemons_of_a_watched_cluster_with_units_are_installed_as_services() {
         let data = "/d/{member}";
         let flags = ["--watch", "--unit", "etcd.service", "--data-dir", data, "--hosts", hosts];
         let steps = configured("etcd", &flags).0["nextSteps"].to_string();
-        let counts = ["install etcd ", "agent run ", "install coordinator ", "coordinator run "]
+        let counts = ["as root on n", "agent run ", "as root on q", "coordinator run "]
             .map(|command| steps.matches(command).count());
         assert_eq!(counts, [3, 0, installed, 3 - installed], "{steps}");
     }

@@ -68,6 +68,10 @@ impl Envelope {
 
     /// Parses a signed grant. Its signature is not verified.
     pub(super) fn open(bytes: &[u8]) -> Result<Grant, String> {
+        let bare = serde_json::from_slice::<Grant>(bytes);
+        if bare.is_ok_and(|grant| READABLE.contains(&grant.format.as_str())) {
+            return Err("it is not signed".to_owned());
+        }
         let envelope = serde_json::from_slice::<Self>(bytes).ok();
         let Self { approval, grant, .. } = envelope
             .filter(|it| it.format == SIGNED_FORMAT && READABLE.contains(&it.grant.format.as_str()))

@@ -80,11 +80,6 @@ impl SystemArgs {
     }
 }
 
-/// Returns the first argument of `quorate-install` for an agent beside `unit`.
-pub(super) fn installer_kind(unit: &str) -> &'static str {
-    if unit == "etcd.service" { "etcd" } else { "unit" }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
