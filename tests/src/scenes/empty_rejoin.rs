@@ -33,7 +33,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
             broken.push("last-copy: a rejoin without a veto window replaces data".to_owned());
         }
         if !is_decided {
-            replicas.veto("chen", &proposal);
+            replicas.veto("cyd", &proposal);
             replicas.live(Span::from_secs(30));
         }
         broken.extend(replicas.into_violations());
