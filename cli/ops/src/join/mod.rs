@@ -11,7 +11,6 @@ mod draft;
 pub(crate) mod fetch;
 mod grant;
 mod keys;
-pub(crate) mod launch;
 mod legacy;
 mod line;
 pub mod materials;
