@@ -99,8 +99,9 @@ impl View for AppliedView {
         for warning in warnings.iter().skip(self.applied.shown) {
             paper.toned(Tone::Warn, format!("● {warning}"));
         }
-        for awaited in &self.applied.waits_for {
-            paper.toned(Tone::Warn, format!("● waiting for {awaited}"));
+        if *waiting {
+            paper.heading("Waiting");
+            self.applied.waits_for.iter().for_each(|step| paper.line(format_args!("  {step}")));
         }
         paper.steps("Next", &self.applied.next_steps);
     }

@@ -126,7 +126,7 @@ impl Applied {
         if !delivered.lacking.is_empty() {
             let names = Vec::from_iter(delivered.lacking.iter().map(MemberId::as_str)).join(", ");
             self.waits_for.push(format!(
-                "the certificates of {names}: the operator with their authority's ca.key runs \
+                "for the certificates of {names}, the operator with their ca.key runs \
                  `quorate apply`; or add --authority DIR, or --own-ca"
             ));
         }
@@ -171,7 +171,7 @@ impl Apply<'_> {
             let folder = seat.identity();
             applied
                 .waits_for
-                .push(format!("your own authority's answer to {}/tls.csr", folder.display()));
+                .push(format!("have your own authority answer {}/tls.csr", folder.display()));
             let install = shell::quorate("tls install").argument(folder.display());
             applied.next_steps.push(format!("{install} CERTIFICATE --ca CA.pem"));
         } else if is_due {
@@ -202,7 +202,7 @@ impl Apply<'_> {
         if applied.changed || !has_key {
             applied.changed = true;
             applied.waits_for.push(format!(
-                "the others' copies of {}, with the key of {name}",
+                "share {}, which gets the key of {name}",
                 file.path.display()
             ));
             applied.next_steps.push(
@@ -233,7 +233,7 @@ impl Apply<'_> {
         let fingerprint =
             seat.table(file)?.request.as_ref().map(|it| it.request.fingerprint().to_string());
         let awaited = format!(
-            "the grant of {name}: the other operators run `quorate apply`. If the charter has listed \
+            "the other operators admit {name} with `quorate apply`. If the charter has listed \
              {name} for long, the one with ca.key adds --fingerprint {}",
             fingerprint.unwrap_or_default()
         );
@@ -241,7 +241,7 @@ impl Apply<'_> {
             applied.waits_for.push(awaited);
             return Ok(false);
         }
-        self.console.explain(&format!("Waiting for {awaited}."));
+        self.console.explain(&format!("Waiting until {awaited}."));
         while !entry.take_grant(&doors, &[], applied).await? {
             tokio::time::sleep(POLL).await;
         }
@@ -419,7 +419,7 @@ impl Apply<'_> {
         applied.note(&first.statement);
         applied
             .waits_for
-            .push("the coordinators' start: run `sudo quorate up` on each host".to_owned());
+            .push("no coordinator answers yet; run `sudo quorate up` on each host".to_owned());
         Box::pin(self.hand_out(&delivery, &all, applied)).await
     }
 }
@@ -529,19 +529,15 @@ impl Entry<'_> {
                 return Ok(());
             }
             applied.signers = round.signers();
-            let mut granted = Vec::new();
             if round.is_complete() {
                 let delivery = Delivery { charter: round.signed(), ..signing::with_key(&delivery) };
                 let delivered = Box::pin(delivery.deliver(&new)).await?;
                 applied.changed |= !delivered.granted.is_empty();
                 applied.has_delivered(&delivered);
-                granted = delivered.granted;
                 applied.next_steps.push(
                     "# On a host where it has returned, run `sudo quorate up` again.".to_owned(),
                 );
-            }
-            if self.take_grant(&doors, &granted, applied).await? || round.is_complete() {
-                return Ok(());
+                return self.take_grant(&doors, &delivered.granted, applied).await.map(drop);
             }
             if !apply.waits_for_signers(&round, !is_signed, applied) {
                 return Ok(());
@@ -549,6 +545,9 @@ impl Entry<'_> {
             is_signed = true;
             tokio::time::sleep(POLL).await;
             doors = membership::knock(file, &Vec::from_iter(&file.hosts)).await;
+            if self.take_grant(&doors, &[], applied).await? {
+                return Ok(());
+            }
         }
     }
 }

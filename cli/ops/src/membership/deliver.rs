@@ -229,8 +229,14 @@ impl<'a> Delivery<'a> {
             };
             enrolled = enrolled.and(Box::pin(self.enrol(newcomer)).await);
             let bytes = grant.to_bytes();
-            Box::pin(self.leave(newcomer, &bytes, &mut delivered.warnings)).await?;
-            delivered.granted.push((newcomer.name.clone(), bytes));
+            match Box::pin(self.leave(newcomer, &bytes)).await? {
+                Ok(()) => delivered.granted.push((newcomer.name.clone(), bytes)),
+                Err(why) => delivered.warnings.push(format!(
+                    "the grant of {} has not arrived: {why}; run `quorate up` there with the \
+                     current file, and repeat this command",
+                    newcomer.name
+                )),
+            }
         }
         enrolled.map(|()| delivered)
     }
@@ -280,12 +286,8 @@ impl<'a> Delivery<'a> {
         Ok(taken.any(|admission| self.is_usable(newcomer, &admission.grant)))
     }
 
-    async fn leave(
-        &self,
-        newcomer: &Applicant,
-        grant: &[u8],
-        warnings: &mut Vec<String>,
-    ) -> Result<(), Failure> {
+    /// Returns why nobody has kept the grant, if that is so. The other newcomers still get theirs.
+    async fn leave(&self, newcomer: &Applicant, grant: &[u8]) -> Result<Result<(), String>, Failure> {
         if let Some(folder) = self.folder {
             let path = grant_file(self.file, folder, &newcomer.name, newcomer.is_operator());
             file::replace(&path, grant, Replace::DURABLE)
@@ -300,15 +302,10 @@ impl<'a> Delivery<'a> {
         if self.session.is_some() || newcomer.door.is_none() && !self.doors.is_empty() {
             posts.push(self.post().await.post(&topic, grant).await);
         }
-        if self.folder.is_none() && posts.iter().all(Result::is_err) {
-            let failure = posts.into_iter().find_map(Result::err);
-            let why = failure.map_or("no door answers".to_owned(), |it| it.to_string());
-            warnings.push(format!(
-                "the grant of {} has not arrived: {why}; run `quorate up` there with the current \
-                 file, and repeat this command",
-                newcomer.name
-            ));
+        if self.folder.is_some() || posts.iter().any(Result::is_ok) {
+            return Ok(Ok(()));
         }
-        Ok(())
+        let failure = posts.into_iter().find_map(Result::err);
+        Ok(Err(failure.map_or("no door answers".to_owned(), |it| it.to_string())))
     }
 }

@@ -63,7 +63,7 @@ impl Apply<'_> {
         }
         if self.dry_run || !may_sign && self.keys.is_empty() {
             applied.changed |= self.dry_run && !has_signed;
-            applied.waits_for.extend(round.missing().map(|it| format!("the signatures of {it}")));
+            applied.waits_for.extend(round.missing().map(|it| format!("it needs the signatures of {it}")));
             return Ok(false);
         }
         if !has_signed {
@@ -221,16 +221,16 @@ impl Apply<'_> {
             round.missing().is_some_and(|it| it.candidates.iter().all(is_newcomer));
         let awaited = match needs_newcomer && self.out.is_none() {
             true => format!(
-                "{who}, who cannot reach the mailboxes yet: pass a file with --out FILE, for `quorate sign FILE`"
+                "it needs {who}, who cannot reach the mailboxes yet: pass a file with --out FILE, for `quorate sign FILE`"
             ),
-            false => format!("{who} to run `{step}` with the same file"),
+            false => format!("it needs {who} to run `{step}` with the same file"),
         };
         let waits = self.wait && self.out.is_none() && !needs_newcomer;
         if !waits {
             applied.waits_for.push(awaited);
         } else if is_news {
             self.console.explain(&format!(
-                "Waiting for {awaited}. Your signature stays if you press Ctrl-C."
+                "Waiting, because {awaited}. Your signature stays if you press Ctrl-C."
             ));
         }
         waits
