@@ -51,7 +51,7 @@ impl Document for Charter {
         Some(self)
     }
 
-    fn check(signed: &Signed<Self>, basis: &Charter) -> Result<(), Failure> {
+    fn check_signers(signed: &Signed<Self>, basis: &Charter) -> Result<(), Failure> {
         Review::check_owners_signed(basis, signed)
     }
 }

@@ -55,7 +55,7 @@ pub trait Document: Statement + Clone + PartialEq {
     }
 
     /// Refuses a set of signatures that nobody should add to or pass on.
-    fn check(_signed: &Signed<Self>, _basis: &Charter) -> Result<(), Failure> {
+    fn check_signers(_signed: &Signed<Self>, _basis: &Charter) -> Result<(), Failure> {
         Ok(())
     }
 }
