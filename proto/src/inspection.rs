@@ -175,7 +175,8 @@ pub fn certificates(in_use: Option<&TlsMaterial>, files: [&Path; 3]) -> Vec<Host
     let [certificate, key, authorities] = files;
     let folder = file::parent(certificate).to_string_lossy();
     let renew = format!(
-        "run `{} --authority CA_DIR`; a running daemon then needs SIGHUP",
+        "run `quorate apply` where the authority is, then `quorate up` on each host; or by hand \
+         `{} --authority CA_DIR`, and send a running daemon SIGHUP",
         shell::command(["quorate", "tls", "renew", &folder])
     );
     let loaded =
@@ -197,8 +198,7 @@ pub fn certificates(in_use: Option<&TlsMaterial>, files: [&Path; 3]) -> Vec<Host
         .filter_map(|it| CertificateInfo::of(it).ok())
         .filter(|it| chain.iter().any(|own| own.issuer == it.subject))
         .max_by_key(|it| it.not_after);
-    let rotate =
-        "replace the authority with `quorate tls create-authority` and `quorate tls trust`";
+    let rotate = "create another with `quorate tls create-authority`, and add it to `authorities` in quorate.toml";
     checks.push(validity("authority", issuer.as_ref(), rotate));
     if in_use.is_some_and(TlsMaterial::is_unpinned) {
         let fact =
@@ -211,7 +211,7 @@ pub fn certificates(in_use: Option<&TlsMaterial>, files: [&Path; 3]) -> Vec<Host
 fn validity(name: &str, certificate: Option<&CertificateInfo>, fix: &str) -> HostCheck {
     let Some(certificate) = certificate else {
         let fact = format!("the TLS {name} is not among the readable certificates");
-        return HostCheck::unknown(name, fact, "compare the files with `quorate tls show`");
+        return HostCheck::unknown(name, fact, "check that ca.pem holds the issuer of tls.pem");
     };
     if certificate.not_before > SystemTime::now() {
         let fact = format!("the TLS {name} is not valid yet");

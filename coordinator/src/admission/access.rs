@@ -136,7 +136,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Mailbox/ApplyPlan", Admits::Roles(OPERATORS), Lane::Questions),
     ("/quorate.v1.Mailbox/FollowSuspension", Admits::Roles(AGENTS), Lane::Questions),
     ("/quorate.v1.Mailbox/InspectRecovery", Admits::Roles(OPERATORS), Lane::Questions),
-    ("/quorate.v1.Mailbox/PostLetter", Admits::Roles(OPERATORS), Lane::Questions),
+    ("/quorate.v1.Mailbox/PostLetter", Admits::Roles(&[Coordinator, Agent, Operator]), Lane::Questions),
     ("/quorate.v1.Mailbox/ReadCollection", Admits::Roles(&[Coordinator, Operator]), Lane::Questions),
     ("/quorate.v1.Mailbox/ReadLetters", Admits::Roles(PROPOSERS), Lane::Questions),
     ("/quorate.v1.Mailbox/SubmitHostOrder", Admits::Roles(OPERATORS), Lane::Questions),

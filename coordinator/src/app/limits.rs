@@ -399,9 +399,14 @@ fn mailbox() -> Section {
     let rows = vec![
         row("bytes of a topic", letters::TOPIC_BYTES_MAX, "`MALFORMED`"),
         row("a letter", bytes(letters::BODY_BYTES_MAX), "`MALFORMED`; pass it as a file"),
+        row("a request for a certificate", bytes(letters::RENEWAL_BYTES_MAX), "`MALFORMED`"),
         row("letters of one operator", letters::AUTHOR_LETTERS_MAX, oldest),
         row("their size together", bytes(letters::AUTHOR_BYTES_MAX), oldest),
-        row("age of a letter", letters::KEPT_FOR.words(), "not served; the next post deletes it"),
+        row(
+            "age of any other letter",
+            letters::KEPT_FOR.words(),
+            "not served; the next post deletes it",
+        ),
         row(
             "letters, orders and plans of one operator in a second",
             mailbox::WRITES_PER_SECOND,

@@ -59,7 +59,7 @@ use crate::{
         rolled_back,
         store_watch::StoreWatch,
     },
-    tasks::{ignored, leader, readings::HeldReadings},
+    tasks::{handover::probe::Prober, ignored, leader, readings::HeldReadings},
     telemetry,
 };
 
@@ -268,12 +268,15 @@ impl ServerInputs<'_> {
         let watched = context.clone();
         let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
         let planner = context.clone();
+        let (dial, tls) = (environment.dial.clone(), files.tls.client_config()?);
+        let prober = Prober::new(replica.handle.clone(), dial, tls);
         let sources = notify::Sources {
             members,
             advise: Box::new(move |judged, within| planner.advise(judged, within)),
             presence: context.presence.clone(),
             verdicts: context.verdicts.clone(),
             hosts: context.signer.hosts().clone(),
+            tls: (files.tls.clone(), prober),
         };
         let notifier = context.notifier.clone();
         notifier.start(sources, stop);

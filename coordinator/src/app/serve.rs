@@ -37,6 +37,7 @@ use crate::{
         http::{self, HttpState},
     },
     app::{Addresses, StartError, bind},
+    notify::Certificates,
     replica::raft::server::RaftServer,
     runtime::{
         config::Config,
@@ -119,13 +120,17 @@ impl ListenerGroup {
         name: &'static str,
         router: Router<Layers>,
         listener: Box<dyn Listener>,
-        (authentication, check): (Authentication, PeerCheck),
+        (authentication, check, seen): (Authentication, PeerCheck, Option<Certificates>),
         limits: Limits,
         lifetime: Option<Duration>,
     ) {
         let accepted = accept(listener, authentication, limits, self.drain.clone());
-        let accepted = accepted
-            .map_ok(move |connection| connection.closing_after(lifetime).checked_by(check.clone()));
+        let accepted = accepted.map_ok(move |connection| {
+            if let Some(seen) = &seen {
+                seen.note(connection.chain());
+            }
+            connection.closing_after(lifetime).checked_by(check.clone())
+        });
         self.tasks.spawn(serve(name, router, accepted, self.drain.clone()));
     }
 }
@@ -157,8 +162,8 @@ impl ListenerPlan<'_> {
             self.config.limits.connections,
             self.config.limits.connections_per_address,
         );
-        let check = self.tls.peer_check()?;
-        let authentication = (Authentication::Tls(tls), check.clone());
+        let (check, seen) = (self.tls.peer_check()?, self.context.notifier.certificates());
+        let authentication = (Authentication::Tls(tls), check.clone(), seen.clone());
         self.clients.spawn(
             "public",
             self.public(routes.clone().merge(pages.clone()).into()),
@@ -169,7 +174,7 @@ impl ListenerPlan<'_> {
         );
         if let Some(listener) = reader {
             let caller = plain_reader(&self.context)?;
-            let authentication = (Authentication::Plain(caller), check.clone());
+            let authentication = (Authentication::Plain(caller), check.clone(), None);
             self.clients.spawn(
                 "reader",
                 self.public(routes.merge(board::local_hosts_only(pages, Vec::new())).into()),
@@ -180,7 +185,7 @@ impl ListenerPlan<'_> {
             );
         }
         let tls = self.tls.server_config(ClientAuth::Required)?;
-        let authentication = (Authentication::Tls(tls), check);
+        let authentication = (Authentication::Tls(tls), check, seen);
         self.peers.spawn(
             "peers",
             self.peer_router()?,

@@ -76,6 +76,7 @@ impl Task {
             services: self.notifier.services(),
             health: self.health.clone(),
             presence: self.presence.clone(),
+            certificates: self.notifier.certificates.read(),
             recovery_time: self.notifier.settings.recovery_time,
             shares_hosts: !self.hosts.report().hosts.is_empty(),
             now,

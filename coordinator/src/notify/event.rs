@@ -37,6 +37,8 @@ pub(super) const BACKUP_FAILING: &str = "quorate.backup.failing";
 pub(super) const BACKUP_CLOSED: &str = "quorate.backup.closed";
 pub(super) const ALARM_RAISED: &str = "quorate.alarm.raised";
 pub(super) const ALARM_CLOSED: &str = "quorate.alarm.closed";
+pub(super) const CERTIFICATE_EXPIRING: &str = "quorate.certificate.expiring";
+pub(super) const CERTIFICATE_CLOSED: &str = "quorate.certificate.closed";
 pub(super) const TEST: &str = "quorate.test";
 /// Only PagerDuty gets it.
 pub(super) const TEST_CLOSED: &str = "quorate.test.closed";

@@ -5,6 +5,7 @@
 //! this, and without sinks none of it runs.
 
 pub(crate) mod alarms;
+mod certificates;
 mod concerns;
 mod deliver;
 mod direct;
@@ -31,25 +32,27 @@ use quorate_attest::{
     shell,
 };
 use quorate_core::notify::{Event, Queued};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::{boot_wait::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::service::is_up;
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};
-#[cfg(test)]
-pub(crate) use self::{deliver::ATTEMPT_TIMEOUT, outbox::GIVE_UP_AFTER};
 pub(crate) use self::{
+    certificates::Certificates,
     enqueue::Members,
     event::{clip, test_event},
     outbox::{Outboxes, replicate},
     source::Health,
 };
+#[cfg(test)]
+pub(crate) use self::{deliver::ATTEMPT_TIMEOUT, outbox::GIVE_UP_AFTER};
 use self::{service::Services, sink::Sink};
 use crate::{
     replica::handle::Handle,
     storage::pages,
-    tasks::{presence::Presence, verdicts::Verdicts},
+    tasks::{handover::probe::Prober, presence::Presence, verdicts::Verdicts},
 };
 
 /// `status` mentions a delivery that has been pending for this long.
@@ -72,6 +75,7 @@ pub(crate) struct Notifier {
     services: Arc<watch::Sender<Arc<Services>>>,
     /// The alarms for the peers that report this coordinator's disk as rolled back.
     rollbacks: Arc<watch::Sender<Vec<Alarm>>>,
+    certificates: Certificates,
     data_dir: Arc<Path>,
 }
 
@@ -82,6 +86,8 @@ pub(crate) struct Sources {
     pub(crate) verdicts: Verdicts,
     pub(crate) advise: direct::Advise,
     pub(crate) hosts: Wait,
+    /// The own certificate, and the way to show a new one to the other coordinators.
+    pub(crate) tls: (TlsMaterial, Prober),
 }
 
 impl Notifier {
@@ -93,6 +99,7 @@ impl Notifier {
             settings: Arc::new(settings),
             services: Arc::default(),
             rollbacks: Arc::default(),
+            certificates: Certificates::load(data_dir),
             data_dir: data_dir.into(),
         }
     }
@@ -113,10 +120,17 @@ impl Notifier {
             }
         }
         if !self.settings.sinks.is_empty() {
-            let Sources { members, presence, verdicts, advise, hosts } = sources;
+            let Sources { members, presence, verdicts, advise, hosts, tls } = sources;
+            let (handle, data_dir) = (self.handle.clone(), Arc::clone(&self.data_dir));
+            until_stop(Box::pin(self.certificates.clone().keep(handle, tls, data_dir)));
             until_stop(Box::pin(enqueue::run(self.clone(), members, presence, hosts.clone())));
             until_stop(Box::pin(direct::run(self.clone(), verdicts, advise, hosts)));
         }
+    }
+
+    /// Returns the place for the certificates of callers, if their expiry can be paged.
+    pub(crate) fn certificates(&self) -> Option<Certificates> {
+        (!self.settings.sinks.is_empty()).then(|| self.certificates.clone())
     }
 
     /// Returns whether the machine keeps an outbox. Under rules version 1 it does not, and only the

@@ -228,8 +228,8 @@ impl SinkTable {
             }
             if signers.is_empty() {
                 return Err(format!(
-                    "a webhook needs `secret_file` or the key {SIGNING_KEY_FILE}; copy that \
-                     from another coordinator, or create it with `quorate notify init`"
+                    "a webhook needs `secret_file` or the key {SIGNING_KEY_FILE}, which \
+                         `quorate up` creates"
                 ));
             }
             Service::Webhook(self.endpoint(base, None)?, signers)

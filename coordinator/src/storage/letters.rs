@@ -13,10 +13,13 @@ use quorate_attest::{
     text::{TextReader, TextWriter},
 };
 use quorate_platform::file::{self, Replace};
+use quorate_proto::client::RENEWAL_TOPIC;
 
 const FIRST_LINE: &str = "quorate-letter/v1";
 pub(crate) const TOPIC_BYTES_MAX: usize = 200;
 pub(crate) const BODY_BYTES_MAX: usize = 3 << 20;
+/// The largest request for a certificate, which every key of the charter may leave.
+pub(crate) const RENEWAL_BYTES_MAX: usize = 32 << 10;
 /// The most letters and bytes of one author. Its oldest letters make room, and never another's.
 pub(crate) const AUTHOR_LETTERS_MAX: usize = 64;
 pub(crate) const AUTHOR_BYTES_MAX: usize = 8 << 20;
@@ -24,17 +27,23 @@ pub(crate) const KEPT_FOR: Span = Span::from_secs(7 * 24 * 3_600);
 
 /// One operator's document on one topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Letter {
-    pub(crate) topic: String,
-    pub(crate) author: KeyName,
-    pub(crate) time: LogTime,
-    pub(crate) body: Vec<u8>,
+#[allow(missing_docs, reason = "the names describe the fields")]
+pub struct Letter {
+    pub topic: String,
+    pub author: KeyName,
+    pub time: LogTime,
+    pub body: Vec<u8>,
 }
 
 impl Letter {
     /// Returns what orders the letters, and tells them apart.
     pub(crate) fn key(&self) -> String {
         format!("{} {}", self.topic, self.author)
+    }
+
+    /// Returns whether it is a request for the next certificate, which is answered up to a year later.
+    fn stands(&self) -> bool {
+        self.topic == RENEWAL_TOPIC
     }
 
     fn to_bytes(&self) -> Vec<u8> {
@@ -60,14 +69,15 @@ impl Letter {
 }
 
 /// All letters, in memory and on the disk.
-pub(crate) struct Letters {
+#[derive(Debug)]
+pub struct Letters {
     folder: PathBuf,
     held: BTreeMap<String, Letter>,
 }
 
 impl Letters {
     /// Reads the letters. A damaged one is left out, because its author can post it again.
-    pub(crate) fn load(data_dir: &Path) -> Self {
+    pub fn load(data_dir: &Path) -> Self {
         let mut letters = Self { folder: data_dir.join("mailbox"), held: BTreeMap::new() };
         for path in
             fs::read_dir(&letters.folder).into_iter().flatten().flatten().map(|it| it.path())
@@ -83,11 +93,11 @@ impl Letters {
 
     /// Returns the letters that have not expired, by their keys.
     pub(crate) fn current(&self, now: LogTime) -> impl Iterator<Item = &Letter> {
-        self.held.values().filter(move |it| now.since(it.time) <= KEPT_FOR)
+        self.held.values().filter(move |it| it.stands() || now.since(it.time) <= KEPT_FOR)
     }
 
     /// Stores a letter durably. One without a body only removes the earlier one.
-    pub(crate) fn post(&mut self, letter: Letter) -> io::Result<()> {
+    pub fn post(&mut self, letter: Letter) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
         file::sync_directory(file::parent(&self.folder))?;
         for key in self.displaced_by(&letter) {
@@ -106,7 +116,7 @@ impl Letters {
     /// Returns the keys of the letters that have expired, or must make room for `new`.
     fn displaced_by(&self, new: &Letter) -> Vec<String> {
         let mut others: Vec<&Letter> =
-            self.held.values().filter(|it| it.key() != new.key()).collect();
+            self.held.values().filter(|it| it.key() != new.key() && !it.stands()).collect();
         others.sort_by_key(|it| std::cmp::Reverse(it.time));
         let (mut count, mut bytes) = (usize::from(!new.body.is_empty()), new.body.len());
         others.retain(|it| {
@@ -172,6 +182,18 @@ mod tests {
             letters.post(letter("ana", second, BODY_BYTES_MAX)).unwrap();
         }
         assert_eq!(stored(folder.path()), ["plan/000", "plan/067", "plan/068"]);
+    }
+
+    #[test]
+    fn a_request_for_a_certificate_neither_expires_nor_makes_room() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut letters = Letters::load(folder.path());
+        letters.post(Letter { topic: RENEWAL_TOPIC.to_owned(), ..letter("ana", 0, 1) }).unwrap();
+        for second in (1..=65).chain([30_000_000]) {
+            letters.post(letter("ana", second, 1)).unwrap();
+        }
+        let current = letters.current(letter("ana", 30_000_000, 0).time);
+        assert_eq!(Vec::from_iter(current.map(|it| &it.topic)), [RENEWAL_TOPIC, "plan/30000000"]);
     }
 
     #[test]

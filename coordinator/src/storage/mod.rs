@@ -1,9 +1,10 @@
 //! The data directory: its creation and size, execution records, the decision index, log replay and recovery.
 
 pub(crate) mod catalog;
+pub(crate) mod certificates;
 mod create;
 pub mod ignored;
-pub(crate) mod letters;
+pub mod letters;
 mod notes;
 pub(crate) mod pages;
 pub mod positions;

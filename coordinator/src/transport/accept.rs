@@ -22,7 +22,7 @@ use std::{
 use metrics::{counter, gauge};
 use quorate_platform::tls::PeerCheck;
 use quorate_proto::client::Io;
-use rustls::ServerConfig;
+use rustls::{ServerConfig, pki_types::CertificateDer};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -261,6 +261,12 @@ impl Accepted {
     /// Makes reads fail once `check` refuses the caller's certificate.
     pub(crate) fn checked_by(self, check: PeerCheck) -> Self {
         Self { check: Some(check), ..self }
+    }
+
+    /// Returns the caller's verified certificates.
+    pub(crate) fn chain(&self) -> &[CertificateDer<'static>] {
+        let Stream::Tls(stream) = &self.stream else { return &[] };
+        stream.get_ref().1.peer_certificates().unwrap_or_default()
     }
 
     fn check_caller(&mut self) -> io::Result<()> {

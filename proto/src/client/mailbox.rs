@@ -14,6 +14,9 @@ const PAGES_MAX: usize = 64;
 /// The largest collection that is taken from a coordinator.
 const COLLECTION_BYTES_MAX: usize = 1 << 30;
 
+/// The topic on which each key of the charter leaves the request for its next TLS certificate.
+pub const RENEWAL_TOPIC: &str = "certificate/request";
+
 /// Returns the topic of the approvals that came after the decision on a ban. Agents may read it.
 #[must_use]
 pub fn late_vote_topic(ban: &ProposalId) -> String {

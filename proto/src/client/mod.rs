@@ -41,7 +41,7 @@ pub use channel::{
 pub use check_ins::CheckIns;
 pub use directory::Directory;
 pub use error::{Attempt, AttemptCause, Attempts, CallError};
-pub use mailbox::{grant_topic, late_vote_topic};
+pub use mailbox::{RENEWAL_TOPIC, grant_topic, late_vote_topic};
 pub use methods::{Answer, request_id};
 pub use nodes::ADDED_MAX;
 pub use roll_call::ACCEPT_WITHIN;

@@ -70,6 +70,7 @@ fn actions(event: &Event, has_pages: bool) -> Vec<(&'static str, String)> {
     let further: &[&str] = match kind {
         event::PROPOSAL_APPROVED | event::PROPOSAL_CLOSED => &[VETO],
         event::RECOVERY_CLOSED => &[RTO_TARGET, RTO_MAX],
+        event::CERTIFICATE_CLOSED => &["p1", "p2", "p3"],
         _ => &[],
     };
     let all = |action: &'static str| {
@@ -96,6 +97,7 @@ fn request(event: &Event, page: Option<&str>) -> Vec<(&'static str, String)> {
             vec![further(timer), (RESOLVE, own.to_owned())]
         }
         event::VETO_OPENED => vec![further(VETO), (RESOLVE, own.to_owned())],
+        event::CERTIFICATE_EXPIRING => vec![further(&event.severity.to_string())],
         // The action may have been stuck, and that alert ends now.
         event::ACTION_FAILED if page.is_some() => vec![further("failed")],
         _ => vec![(TRIGGER, own.to_owned())],

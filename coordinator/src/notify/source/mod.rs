@@ -9,6 +9,7 @@ mod backups;
 mod degradation;
 mod drills;
 mod ending;
+mod expiry;
 mod moot;
 mod outage;
 mod recovery;
@@ -38,7 +39,7 @@ use super::{
     event::{self, Topic},
     service::Services,
 };
-use crate::tasks::presence::Presence;
+use crate::{storage::certificates::Seen, tasks::presence::Presence};
 
 /// The most contacts in one event. `charter set` knows as many roles.
 const CONTACTS_MAX: usize = 4;
@@ -54,6 +55,7 @@ pub(super) struct Inputs {
     pub(super) services: Arc<Services>,
     pub(super) health: Health,
     pub(super) presence: Presence,
+    pub(super) certificates: Arc<Seen>,
     /// The recovery time of a cluster that does not serve, while no playbook states one.
     pub(super) recovery_time: Span,
     /// Whether coordinators run on the members' hosts, so that a silent host may page by itself.
@@ -96,6 +98,7 @@ pub(super) fn events(
     conditions.extend(recovery::overdue(scene, ledger, |it| pages.contains_key(it.as_str())));
     conditions.extend(drills::missed(scene, ledger));
     conditions.extend(backups::failing(scene, ledger));
+    conditions.extend(expiry::expiring(scene, ledger.charter()));
     let mut notices = degradation::current(scene, ledger);
     let paged = || pages.values().map(|page| &page.event);
     let mut current: BTreeSet<&String> = paged().map(|it| &it.topic).collect();
@@ -180,6 +183,10 @@ fn closing(scene: &Inputs, ledger: &Ledger, leaves: &LeavesView, last: &Event) -
         Some("backup") => {
             let summary = format!("the backups of {target} need no more attention");
             (event::BACKUP_CLOSED, summary, shell::quorate("status"))
+        }
+        Some("alarm") if last.kind == event::CERTIFICATE_EXPIRING => {
+            let summary = format!("the TLS renewal is complete for {}", detail("names"));
+            (event::CERTIFICATE_CLOSED, summary, shell::quorate("doctor"))
         }
         Some("alarm") => {
             let summary = format!("no agent reports the alarm {kind} for {target} any more");

@@ -39,7 +39,7 @@ impl Prober {
     }
 
     /// Opens a new connection, because a firewall may still pass the established ones.
-    async fn probe(&self, target: u64, address: Option<String>) -> PortState {
+    pub(crate) async fn probe(&self, target: u64, address: Option<String>) -> PortState {
         if target == self.handle.own() {
             return PortState::Open;
         }

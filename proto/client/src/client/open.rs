@@ -129,7 +129,10 @@ fn read_identity(folder: &Path) -> Result<(TlsMaterial, Transport), Error> {
     let tls = TlsMaterial::load(&certificate, &key, &authorities).map_err(failed)?;
     // A coordinator would only close the connection.
     if tls.certificate_in_use().is_some_and(|own| own.not_after < SystemTime::now()) {
-        return Err(invalid(&certificate, "has expired; see `quorate tls renew --help`"));
+        return Err(invalid(
+            &certificate,
+            "has expired; renew it with `quorate apply` or `quorate tls renew`",
+        ));
     }
     let transport = Transport::tls(&tls).map_err(failed)?;
     Ok((tls, transport))

@@ -24,7 +24,7 @@ const COMMON_NAME_MAX: usize = 64;
 #[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RequestError {
     /// The text is not a PKCS#10 request.
-    #[error("this is not a certificate request in PEM; create one with `quorate tls request`")]
+    #[error("this is not a certificate request in PEM; create one with `quorate tls renew DIR`")]
     NotARequest,
     /// The request was not signed by the key that it names.
     #[error("the request's signature is wrong, so it was changed or damaged; send it again")]

@@ -169,6 +169,12 @@ impl TlsMaterial {
         renewed.as_ref().map_or(&self.chain, |newest| &newest.key.cert).clone()
     }
 
+    /// Like [`Self::chain_in_use`], and with the certificate of its authority while it is valid.
+    pub fn chain_to_authority(&self) -> Vec<CertificateDer<'static>> {
+        let extended = self.resolver().ok().and_then(|it| it.newest().key_with_authority());
+        extended.map_or_else(|| self.chain_in_use(), |key| key.cert.clone())
+    }
+
     fn credentials(&self) -> Result<Credentials, TlsError> {
         let key = CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())?;
         let roots = || Arc::clone(&self.roots);

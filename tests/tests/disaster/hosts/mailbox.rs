@@ -9,7 +9,7 @@ use quorate_attest::id::Digest;
 use quorate_ops::incarnation::{IncarnationPlan, remote};
 use quorate_ops::session::{self, Session};
 use quorate_ops::signing::Signer;
-use quorate_proto::client::{CallError, Client, grant_topic};
+use quorate_proto::client::{CallError, Client, RENEWAL_TOPIC, grant_topic};
 use quorate_proto::pb::v1::{InspectRecoveryResponse, RecoveryStage};
 use quorate_tests::deployment::Options;
 use tokio::runtime::Runtime;
@@ -136,11 +136,14 @@ fn letters_need_no_quorum_outlast_a_restart_and_are_limited() {
     }
     refused(post(&ana, "plan", (3 << 20) + 1), "over 3 MiB");
     refused(post(&ana, "two\nlines", 1), "`topic`");
-    refused(post(&agent, "plan", 1), "may not use");
+    refused(post(&agent, "plan", 1), "is no operator");
+    refused(post(&agent, RENEWAL_TOPIC, (32 << 10) + 1), "over 32 KiB");
+    post(&agent, RENEWAL_TOPIC, 5).expect("a request for a certificate");
 
     site.coordinator(1).kill();
     site.coordinator(1).start();
     assert_eq!(sizes(&ben, "plan"), [3 << 20, 2 << 20]);
+    assert_eq!(sizes(&ben, RENEWAL_TOPIC), [5]);
     assert_eq!(sizes(&agent, ""), [4]);
     let fetch = |ticket: &[u8]| agent.run(agent.client.fetch_grant(1, ticket.to_vec())).unwrap();
     assert_eq!((fetch(b"ticket"), fetch(b"other")), (Some(vec![7, 7]), None));

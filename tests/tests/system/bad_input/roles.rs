@@ -119,7 +119,7 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Mailbox/ApplyPlan", Operators),
     ("quorate.v1.Mailbox/FollowSuspension", Listed(&[Role::Agent])),
     ("quorate.v1.Mailbox/InspectRecovery", Operators),
-    ("quorate.v1.Mailbox/PostLetter", Operators),
+    ("quorate.v1.Mailbox/PostLetter", Listed(&[Role::Coordinator, Role::Agent, Role::Operator])),
     ("quorate.v1.Mailbox/ReadCollection", Listed(&[Role::Coordinator, Role::Operator])),
     ("quorate.v1.Mailbox/ReadLetters", Listed(&[Role::Agent, Role::Operator])),
     ("quorate.v1.Mailbox/SubmitHostOrder", Operators),

@@ -14,6 +14,7 @@ use quorate_platform::{
 };
 use quorate_proto::{
     boot_wait::Wait,
+    client::RENEWAL_TOPIC,
     error_code::ErrorCode,
     pb::v1::{
         self as pb,
@@ -32,7 +33,7 @@ use crate::{
     replica::{authority, error::malformed},
     runtime::{clock::Clock, config::Config},
     storage::{
-        letters::{BODY_BYTES_MAX, Letter, Letters, TOPIC_BYTES_MAX},
+        letters::{BODY_BYTES_MAX, Letter, Letters, RENEWAL_BYTES_MAX, TOPIC_BYTES_MAX},
         suspension,
     },
 };
@@ -110,14 +111,18 @@ impl MailboxService {
         Ok(caller)
     }
 
-    /// Like [`Self::listed`], for a call that writes to the disk.
-    fn writer<T>(&self, request: &Request<T>) -> Result<Identity, Status> {
-        let caller = self.listed(request)?;
+    /// Returns a listed caller, if it may write to the disk.
+    fn writer(&self, caller: Identity) -> Result<Identity, Status> {
         if !self.charter().has_full_rights(&caller.key_name()) {
-            let what =
-                format!("{caller} may only vote, and cannot write to the mailbox; ask an operator");
+            let why =
+                if caller.role() == Role::Operator { "may only vote" } else { "is no operator" };
+            let what = format!("{caller} {why}, and cannot write to the mailbox; ask an operator");
             return Err(not_allowed(&caller, "operators", what));
         }
+        self.within_limit(caller)
+    }
+
+    fn within_limit(&self, caller: Identity) -> Result<Identity, Status> {
         if self.writes.check_key(&caller).is_ok() {
             return Ok(caller);
         }
@@ -144,12 +149,18 @@ impl Mailbox for MailboxService {
         &self,
         request: Request<pb::PostLetterRequest>,
     ) -> Result<Response<pb::PostLetterResponse>, Status> {
-        let author = self.writer(&request)?.key_name();
+        let caller = self.listed(&request)?;
         let pb::PostLetterRequest { topic, body } = request.into_inner();
         let is_plain = topic.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_./".contains(&it));
         if !is_plain || !(1..=TOPIC_BYTES_MAX).contains(&topic.len()) {
             let rule = format!("use 1 to {TOPIC_BYTES_MAX} letters, digits and characters of -_./");
             return Err(malformed("topic", rule));
+        }
+        let is_renewal = topic == RENEWAL_TOPIC;
+        let author = if is_renewal { self.within_limit(caller) } else { self.writer(caller) };
+        let author = author?.key_name();
+        if is_renewal && body.len() > RENEWAL_BYTES_MAX {
+            return Err(malformed("body", format!("it has over {} KiB", RENEWAL_BYTES_MAX >> 10)));
         }
         if body.len() > BODY_BYTES_MAX {
             let mib = BODY_BYTES_MAX >> 20;
@@ -178,7 +189,7 @@ impl Mailbox for MailboxService {
             it.topic.starts_with(&prefix)
                 && it.topic.starts_with(readable)
                 && it.key() >= page_token
-                && charter.has_full_rights(&it.author)
+                && (it.topic == RENEWAL_TOPIC || charter.has_full_rights(&it.author))
         });
         let (mut page, mut room) = (pb::ReadLettersResponse::default(), Room::of_page(usize::MAX));
         for letter in wanted {
@@ -208,7 +219,7 @@ impl Mailbox for MailboxService {
         &self,
         request: Request<pb::SubmitHostOrderRequest>,
     ) -> Result<Response<pb::SubmitHostOrderResponse>, Status> {
-        self.writer(&request)?;
+        self.writer(self.listed(&request)?)?;
         self.obey(request.into_inner().order).await?;
         Ok(Response::new(pb::SubmitHostOrderResponse {}))
     }
@@ -226,7 +237,7 @@ impl Mailbox for MailboxService {
         &self,
         request: Request<pb::ApplyPlanRequest>,
     ) -> Result<Response<pb::ApplyPlanResponse>, Status> {
-        self.writer(&request)?;
+        self.writer(self.listed(&request)?)?;
         self.apply(request.into_inner()).await?;
         Ok(Response::new(pb::ApplyPlanResponse {}))
     }
