@@ -9,7 +9,9 @@ use rcgen::{
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateSigningRequestDer, DnsName, PrivateKeyDer};
 use thiserror::Error;
-use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509CertificationRequest};
+use x509_parser::prelude::{
+    FromDer, GeneralName, ParsedExtension, X509Certificate, X509CertificationRequest,
+};
 use zeroize::Zeroizing;
 
 use crate::file;
@@ -141,6 +143,15 @@ impl Request {
     #[must_use]
     pub fn pem(&self) -> &str {
         &self.pem
+    }
+
+    /// Returns whether the DER `certificate` is for the requested key.
+    #[must_use]
+    pub fn has_key_of(&self, certificate: &[u8]) -> bool {
+        X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+            parsed.public_key().raw
+                == rcgen::PublicKeyData::subject_public_key_info(&self.public_key)
+        })
     }
 
     pub(super) const fn public_key(&self) -> &SubjectPublicKeyInfo {
