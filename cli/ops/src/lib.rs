@@ -6,7 +6,7 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`],
 //! [`session`], `mailbox`, [`signing`], [`amendment`], [`round`], [`permit`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`],
-//! [`background`], [`local`], [`join`], [`proposal`],
+//! [`renewal`], [`background`], [`local`], [`join`], [`proposal`],
 //! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
 
 pub mod advice;
@@ -35,6 +35,7 @@ pub mod mailbox;
 pub mod membership;
 pub mod permit;
 pub mod proposal;
+pub mod renewal;
 pub mod round;
 pub mod session;
 pub mod settle;

@@ -188,8 +188,9 @@ fn check_expiry(folder: &Path) -> Result<(), Failure> {
     let days = age.as_secs() / 86_400;
     let message = format!("{}: expired {days} days ago, by this host's clock", path.display());
     let renew = shell::command(["quorate", "tls", "renew", &folder.to_string_lossy()]);
-    Err(Failure::config(message)
-        .help(format!("{renew} --authority DIR, or `quorate tls request` if ca.key is elsewhere")))
+    Err(Failure::config(message).help(format!(
+        "quorate apply, after the operator with the authority; or {renew} --authority DIR"
+    )))
 }
 
 /// Returns the path of the client's file, and whether it was given explicitly.

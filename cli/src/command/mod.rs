@@ -143,7 +143,7 @@ pub(crate) enum Command {
     /// Generate, import, show and rotate signing keys
     #[command(subcommand)]
     Key(key::Verb),
-    /// Request, issue, install and renew TLS certificates, and replace their authority
+    /// Make TLS certificates and authorities by hand
     #[command(subcommand)]
     Tls(tls::Verb),
     /// Recover Quorate's own coordinators after a lost quorum, or from a backup; for a guarded cluster, see declare-dead

@@ -39,7 +39,7 @@ struct Certificate {
 }
 
 impl Certificates {
-    /// Adds the certificates of one file. `keys` are the digests of their keys, if those are wanted.
+    /// Adds the certificates of one file. `keys` are the digests of their keys.
     pub(crate) fn add(&mut self, file: &Path, certificates: &[CertificateInfo], keys: &[Digest]) {
         let text = |time: SystemTime| {
             rfc3339(ms_of(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))

@@ -103,9 +103,7 @@ impl Syntax {
             Self::Address => {
                 "a short address in ASCII without spaces, such as mailto:ops@example.org".to_owned()
             }
-            Self::KeyDigest => {
-                "sha256:…, as `quorate tls show` prints it for an authority".to_owned()
-            }
+            Self::KeyDigest => "sha256:…, as `quorate tls create-authority` prints it".to_owned(),
             Self::OneOf(words) => words.join(" or "),
         }
     }

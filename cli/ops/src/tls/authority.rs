@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::id::NetworkName;
 use quorate_platform::{file, key_file};
 
-use super::{AUTHORITIES, Authority, Request, info};
+use super::{AUTHORITIES, Authority, REPLACE_AUTHORITY, Request, info};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 
@@ -37,16 +37,16 @@ pub fn create_authority(directory: &Path, network: &NetworkName) -> Result<Autho
 pub fn authority(directory: &Path) -> Result<Authority, Failure> {
     let path = directory.join(AUTHORITIES);
     let key = key_file::read_secret(&directory.join(AUTHORITY_KEY)).map_err(|error| {
-        Failure::from(error).help(
-            "name the directory with ca.key that `quorate init` wrote; if that key is lost, \
-             replace the authority with `quorate tls create-authority` and `quorate tls trust`",
-        )
+        Failure::from(error).help(format!(
+            "name the directory with ca.key that the founding wrote; if that key is lost, \
+             {REPLACE_AUTHORITY}"
+        ))
     })?;
     let certificate = file::tidy_pem(&files::read_bytes(&path)?);
     Authority::from_pem(&certificate, &file::tidy_pem(key.as_bytes())).map_err(|_| {
         Failure::file(&path, "it and ca.key are not an authority that Quorate created").help(
-            "with your own authority, sign the output of `quorate tls request` with its tools, and \
-             run `quorate tls install`",
+            "with your own authority, leave --authority out: sign the tls.csr of `quorate tls \
+             renew DIR` with its tools, and run `quorate tls install`",
         )
     })
 }
@@ -75,10 +75,8 @@ pub fn issue(
             "the authority has {} days left, so the certificate would outlive it",
             left.as_secs() / DAY_SECONDS
         );
-        return Err(Failure::usage(message).help(
-            "choose a shorter --valid-for, or replace the authority with `quorate tls \
-             create-authority` and `quorate tls trust`",
-        ));
+        return Err(Failure::usage(message)
+            .help(format!("choose a shorter --valid-for, or {REPLACE_AUTHORITY}")));
     }
     authority
         .sign(request, validity)

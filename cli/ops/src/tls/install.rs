@@ -11,10 +11,11 @@ use quorate_platform::file;
 use quorate_platform::identity::Identity;
 use quorate_platform::tls::{
     CertificateRefused, TlsMaterial, certificates, certifies, coordinator_dns_name,
-    parse_certificates, private_key,
+    parse_certificates, private_key, provider,
 };
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{CertificateError, Error as RustlsError};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::{CertificateError, Error as RustlsError, RootCertStore};
 
 use super::{
     AUTHORITIES, CERTIFICATE, CertificateInfo, KEY, NEXT_KEY, REQUEST, info, installed,
@@ -67,25 +68,50 @@ pub fn install(
     Ok(own)
 }
 
-/// Makes `directory` trust exactly the authorities in the files `sources`.
+/// Parses the certificates of authorities in PEM, and drops repetitions.
+///
+/// # Errors
+/// There is none, or one is an identity's certificate.
+pub fn parse_authorities(text: &str) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    let (source, mut roots) = (Path::new("the authorities"), Chain::new());
+    for root in parse_certificates(text.as_bytes(), source).map_err(unusable)? {
+        if let Some(identity) = info(&root, source)?.identity {
+            let why = format!("one is the certificate of {identity}; use an authority's ca.pem");
+            return Err(Failure::file(source, why));
+        }
+        if !roots.contains(&root) {
+            roots.push(root);
+        }
+    }
+    Ok(roots)
+}
+
+/// Returns whether one of `roots` has signed `certificate` itself, which may have expired.
+pub(crate) fn has_issued(
+    roots: &[CertificateDer<'static>],
+    certificate: &CertificateDer<'_>,
+) -> bool {
+    let mut store = RootCertStore::empty();
+    store.add_parsable_certificates(roots.iter().cloned());
+    let verifier = WebPkiClientVerifier::builder_with_provider(store.into(), provider()).build();
+    let start = CertificateInfo::of(certificate).ok().map(|it| it.not_before);
+    let start = start.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
+    verifier.ok().zip(start).is_some_and(|(verifier, start)| {
+        verifier.verify_client_cert(certificate, &[], UnixTime::since_unix_epoch(start)).is_ok()
+    })
+}
+
+/// Makes `directory` trust exactly `authorities`, in PEM.
 ///
 /// # Errors
 /// None of them issued the directory's own certificate, which may have expired. Nothing has changed.
-pub fn trust(directory: &Path, sources: &[PathBuf]) -> Result<Vec<CertificateInfo>, Failure> {
-    let (mut roots, mut trusted) = (Chain::new(), Vec::new());
-    for source in sources {
-        for root in certificates(source).map_err(unusable)? {
-            let summary = info(&root, source)?;
-            if summary.identity.is_some() {
-                let why = "holds the certificate of an identity; name an authority's ca.pem";
-                return Err(Failure::file(source, why));
-            }
-            if !roots.contains(&root) {
-                roots.push(root);
-                trusted.push(summary);
-            }
-        }
-    }
+pub fn trust(directory: &Path, authorities: &str) -> Result<(), Failure> {
+    replace(&directory.join(AUTHORITIES), &pem(&check_trust(directory, authorities)?))
+}
+
+/// Returns the authorities that [`trust`] would write.
+pub(crate) fn check_trust(directory: &Path, authorities: &str) -> Result<Chain, Failure> {
+    let roots = parse_authorities(authorities)?;
     let path = directory.join(CERTIFICATE);
     let mut chain = certificates(&path).map_err(unusable)?;
     let (_, key) = certified_key(directory, &mut chain)?;
@@ -98,8 +124,7 @@ pub fn trust(directory: &Path, sources: &[PathBuf]) -> Result<Vec<CertificateInf
     usable(directory, chain, key, &roots, when_valid).map_err(|failure| {
         failure.help("keep the old authority in the list until this certificate is renewed")
     })?;
-    replace(&directory.join(AUTHORITIES), &pem(&roots))?;
-    Ok(trusted)
+    Ok(roots)
 }
 
 /// Finds the key in `directory` that `chain` certifies, and moves that certificate to the front.
@@ -119,7 +144,7 @@ fn certified_key(
     }
     let message =
         format!("the certificate is for another key than {}", directory.join(KEY).display());
-    let again = shell::command(["quorate", "tls", "request", &directory.to_string_lossy()]);
+    let again = shell::command(["quorate", "tls", "renew", &directory.to_string_lossy()]);
     Err(Failure::unverified(message).help(format!("use the certificate issued for `{again}`")))
 }
 
@@ -145,8 +170,8 @@ fn usable(
     // Authorities of one network share a name, so the wrong one shows as a bad signature.
     if matches!(cause, CertificateError::UnknownIssuer | CertificateError::BadSignature) {
         return Err(refused("no trusted authority issued it".to_owned()).help(
-            "append any intermediate certificates to it; for a new authority, first run `quorate \
-             tls trust` on every host",
+            "append any intermediate certificates to it; for a new authority, first add it to \
+             `authorities` in quorate.toml, or with `quorate tls install DIR --ca OLD --ca NEW`",
         ));
     }
     let needs = match identity.node_id().map(coordinator_dns_name) {

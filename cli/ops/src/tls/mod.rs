@@ -21,9 +21,11 @@ use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Identity;
 pub use quorate_platform::tls::CertificateInfo;
 use quorate_platform::tls::{TlsError, certificates};
+use rustls::pki_types::CertificateDer;
 
 pub use self::authority::{authority, create_authority, issue};
-pub use self::install::{install, trust};
+pub(crate) use self::install::{check_trust, has_issued};
+pub use self::install::{install, parse_authorities, trust};
 pub(crate) use self::pins::{authority_certificate, certificate_pem, may_issue, pinned};
 pub use self::pins::{has_pins, key_digests};
 pub(crate) use self::request::prepare as prepare_request;
@@ -40,29 +42,36 @@ pub const AUTHORITIES: &str = "ca.pem";
 pub const REQUEST: &str = "tls.csr";
 /// A requested key, which replaces [`KEY`] when its certificate is installed.
 const NEXT_KEY: &str = "tls.key.next";
+/// The next step when an authority ends or is lost.
+pub(crate) const REPLACE_AUTHORITY: &str = "create another with `quorate tls create-authority`, and add it to `authorities` in quorate.toml";
+
+/// Reads every certificate of a PEM file.
+pub(crate) fn read(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+    certificates(path).map_err(unusable)
+}
 
 /// Summarises every certificate in a PEM file, without verifying any.
 ///
 /// # Errors
 /// The file is unreadable or holds no certificate.
 pub fn inspect(path: &Path) -> Result<Vec<CertificateInfo>, Failure> {
-    certificates(path).map_err(unusable)?.iter().map(|der| info(der, path)).collect()
+    read(path)?.iter().map(|der| info(der, path)).collect()
 }
 
-/// Replaces the certificate in `directory` with one that `authority` issues now. Its hosts are
-/// chosen as by [`request()`].
+/// Replaces the certificate in `directory` with one that `authority` issues now. Its identity, hosts and
+/// key are chosen as by [`request()`]. A directory that trusts nobody yet then trusts `authority`.
 ///
 /// # Errors
 /// As [`request()`], [`issue`] and [`install()`]. The certificate in use is unchanged.
 pub fn renew(
     directory: &Path,
     authority: &Authority,
-    hosts: &[String],
-    new_key: bool,
+    (identity, hosts, new_key): (Option<&Identity>, &[String], bool),
     validity: Duration,
 ) -> Result<CertificateInfo, Failure> {
-    let request = request::prepare(directory, None, hosts, new_key)?;
-    install(directory, &issue(authority, &request, validity)?, None)
+    let request = prepare_request(directory, identity, hosts, new_key)?;
+    let first = (!directory.join(AUTHORITIES).exists()).then(|| authority.certificate_pem());
+    install(directory, &issue(authority, &request, validity)?, first)
 }
 
 /// Creates a key in `directory`, with its certificate for `identity` and `hosts`.

@@ -51,7 +51,7 @@ pub(crate) fn prepare(
         installed(directory).map(|old| (old.identity, old.hosts)).unwrap_or_default();
     let identity = identity.or(named.as_ref()).ok_or_else(|| {
         Failure::file(&directory.join(CERTIFICATE), "is missing or names no Quorate identity").help(
-            "name the directory with tls.pem, or start anew with `quorate tls request DIR --name \
+            "name the directory with tls.pem, or start anew with `quorate tls renew DIR --name \
              NETWORK/ROLE/ID`",
         )
     })?;

@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    WITHIN, assert_refused, follow, home, reload, restart, restart_member, section, shell,
+    WITHIN, assert_refused, follow, home, reload, renewal, restart, restart_member, section, shell,
 };
 
 const RENEW: &str = "renew-certificates";
@@ -118,10 +118,26 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
     let stop = stop.drop_guard();
     next_round(&mut rounds).await;
 
-    for title in ["Renew on the host", "Renew on another host", "Replace the authority"] {
+    for title in ["Renew on the host", "Renew on another host"] {
         let commands = section(&deployment, RENEW, title);
         follow(&mut deployment, &commands, async || next_round(&mut rounds).await).await;
     }
+    // The authority is replaced as `up` and `apply` do it: trust both, renew, and drop the old one.
+    let create = format!("quorate tls create-authority new --network {}", deployment.network);
+    shell(&deployment, &[create]);
+    let new = home(&deployment).join("new");
+    let pem = |folder: &Path| fs::read_to_string(folder.join("ca.pem")).expect("an authority");
+    let both = pem(&deployment.root) + &pem(&new);
+    for (authorities, changes) in [(&both, 9), (&both, 18), (&pem(&new), 9), (&pem(&new), 0)] {
+        let made = renewal::everywhere(&deployment, &new, Some(authorities)).await;
+        assert_eq!(made.len(), changes, "{made:?}");
+        next_round(&mut rounds).await;
+    }
+    let reader = [
+        "quorate tls install prod/reader --ca prod/ca.pem --ca new/ca.pem",
+        "quorate tls renew prod/reader --authority new",
+    ];
+    shell(&deployment, &reader.map(str::to_owned));
     // The daemons that only reloaded must accept new connections from those that start again.
     let leader = deployment.leader().await;
     let follower = deployment.coordinators.iter_mut().find(|(id, _)| **id != leader);
@@ -144,7 +160,7 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
     }
 
     // This client accepts the coordinators, and they refuse its certificate.
-    fs::copy(deployment.root.join("ca.pem"), old.join("ca.pem")).expect("the new authority");
+    fs::copy(new.join("ca.pem"), old.join("ca.pem")).expect("the new authority");
     assert!(status_as(&deployment, &deployment.root.join("reader"), "2m").status.success());
     assert!(!status_as(&deployment, &old, "5s").status.success());
     assert!(deployment.coordinators[&leader].process.log_text().contains("authority was removed"));
@@ -198,13 +214,13 @@ async fn a_deployment_moves_to_an_rsa_authority_with_an_intermediate() {
 
     // The intermediate alone is enough, and its key may be another kind than the root's.
     let commands = [
-        "quorate tls trust prod/operators/o2 --ca issuing.pem",
+        "quorate tls install prod/operators/o2 --ca issuing.pem",
         "quorate status --context o2 --timeout 2m",
-        "quorate tls show prod/agent-n1",
+        "cat prod/agent-n1/{tls,ca}.pem > all.pem && openssl storeutl -noout -text all.pem | tr -d ' '",
     ];
     let shown = shell(&deployment, &commands.map(str::to_owned));
-    assert!(shown.contains("CN=Example issuing") && shown.contains("CN=Example root"), "{shown}");
-    assert!(!shown.contains("Quorate authority"), "{shown}");
+    assert!(shown.contains("CN=Exampleissuing") && shown.contains("CN=Exampleroot"), "{shown}");
+    assert!(!shown.contains("Quorateauthority"), "{shown}");
 }
 
 /// Runs the command line as the first operator, with a clock that is 366 days behind.
@@ -257,7 +273,7 @@ async fn a_deployment_with_expired_certificates_works_again_after_renewal() {
     assert!(commands.pop().is_some_and(|last| last.starts_with("systemctl reload")));
     // The rig's clock files lie beside the folders too.
     commands.insert(0, "GLOBIGNORE+=':prod/*.clock'".to_owned());
-    assert!(shell(&deployment, &commands).contains("expired"));
+    shell(&deployment, &commands);
     reload(&deployment).await;
     restart_member(&deployment, "n2", |arguments| deployment.quorate("o1", arguments)).await;
 

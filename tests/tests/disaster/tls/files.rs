@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
+use std::time::{Duration, SystemTime};
 
 use quorate_harness::process::isolated;
+use quorate_ops::tls;
 use quorate_platform::authority::{Request, RequestError};
 use quorate_platform::tls::{TlsMaterial, private_key};
 use quorate_tests::binary;
@@ -75,20 +77,19 @@ fn certificates_name_the_real_hosts_and_a_renewal_keeps_the_key() {
     let files = Files::new();
     for (id, host) in [(1, "q1.example.org"), (2, "192.0.2.2"), (3, "2001:db8::3")] {
         let folder = format!("prod/coordinator-{id}");
-        let (shown, key) =
-            (files.certificate(&format!("tls show {folder}")), files.tls_files(&folder));
+        let first = tls::inspect(&files.path(&folder).join("tls.pem")).expect("readable").remove(0);
+        let key = files.tls_files(&folder);
         let renewed =
             files.certificate(&format!("tls renew {folder} --authority prod --valid-for 30d"));
-        assert_eq!([&shown["hosts"], &renewed["hosts"]], [&serde_json::json!([host]); 2]);
-        assert!(
-            shown["daysLeft"].as_u64() >= Some(364) && renewed["daysLeft"].as_u64() <= Some(30)
-        );
+        assert!(first.hosts == [host] && renewed["hosts"] == serde_json::json!([host]));
+        assert!(first.not_after > SystemTime::now() + Duration::from_hours(364 * 24));
+        assert!(renewed["daysLeft"].as_u64() <= Some(30));
         assert_eq!(files.tls_files(&folder)["tls.key"], key["tls.key"]);
         files.assert_usable(&folder);
     }
     for role in ["coordinator", "agent", "operator", "reader", "alertmanager"] {
         let name = format!("example.org/prod/{role}/9");
-        files.json(&format!("tls request {role} --name {name} --host h.example.org"));
+        files.json(&format!("tls renew {role} --name {name} --host h.example.org"));
         files.json(&format!("tls issue {role}/tls.csr --authority prod --out {role}.pem"));
         let installed =
             files.certificate(&format!("tls install {role} {role}.pem --ca prod/ca.pem"));
@@ -103,7 +104,7 @@ fn wrong_input_is_refused_with_a_next_step_and_changes_nothing() {
     let files = Files::new();
     files.json("tls create-authority other --network example.org/prod");
     files.json("tls create-authority foreign --network example.org/test");
-    files.json("tls request prod/agent-n1");
+    files.json("tls renew prod/agent-n1");
     files.json("tls issue prod/agent-n1/tls.csr --authority other --out untrusted.pem");
     let request = fs::read_to_string(files.path("prod/agent-n1/tls.csr")).expect("a request");
     fs::write(files.path("cut.csr"), &request[..request.len() / 2]).expect("written");
@@ -111,16 +112,23 @@ fn wrong_input_is_refused_with_a_next_step_and_changes_nothing() {
     let issue = "tls issue --out new.pem --authority";
     for (line, code, words) in [
         ("tls install prod/agent-n1 prod/agent-n2/tls.pem".to_owned(), 3, "for another key"),
-        ("tls install prod/agent-n1 untrusted.pem".into(), 3, "quorate tls trust"),
+        ("tls install prod/agent-n1 untrusted.pem".into(), 3, "`authorities`"),
         ("tls install prod/agent-n1 prod/agent-n1/tls.csr".into(), 1, "holds no certificate"),
-        ("tls renew prod/agent-n1 --authority other".into(), 3, "quorate tls trust"),
+        ("tls renew prod/agent-n1 --authority other".into(), 3, "`authorities`"),
         ("tls renew prod/agent-n1 --authority foreign".into(), 2, "example.org/test"),
         ("tls renew prod/agent-n1 --authority prod/reader".into(), 1, "create-authority"),
         ("tls renew prod/agent-n1 --authority prod --valid-for 11y".into(), 2, "outlive"),
+        ("tls renew prod/agent-n1 prod/agent-n2".into(), 2, "--authority"),
+        ("tls renew prod/agent-n1 --valid-for 9d".into(), 2, "--authority"),
+        (
+            "tls renew prod/agent-n1 --authority prod --name example.org/prod/agent/n2".into(),
+            3,
+            "belongs to",
+        ),
         ("tls renew nowhere --authority prod".into(), 1, "--name"),
-        ("tls trust prod/agent-n1 --ca other/ca.pem".into(), 3, "keep the old authority"),
-        ("tls trust prod/agent-n1 --ca prod/reader/tls.pem".into(), 1, "an authority's ca.pem"),
-        ("tls request prod/agent-n1 --host 1.coordinator.quorate.internal".into(), 2, "outside"),
+        ("tls install prod/agent-n1 --ca other/ca.pem".into(), 3, "keep the old authority"),
+        ("tls install prod/agent-n1 --ca prod/reader/tls.pem".into(), 1, "an authority's ca.pem"),
+        ("tls renew prod/agent-n1 --host 1.coordinator.quorate.internal".into(), 2, "outside"),
         ("tls create-authority prod --network example.org/prod".into(), 1, "FILE_EXISTS"),
         (format!("{issue} prod cut.csr"), 3, "not a certificate request"),
         (format!("{issue} prod prod/agent-n1/tls.key"), 3, "not a certificate request"),

@@ -3,6 +3,7 @@
 mod certificates;
 mod files;
 mod keys;
+mod renewal;
 
 use std::path::Path;
 use std::process::Output;

@@ -71,8 +71,7 @@ async fn posts_get_the_status_codes_that_alertmanager_needs() {
     let good = firing(json!({"quorate_target": "n1"}));
     let (root, network) = (deployment.root.display(), &deployment.network);
     let issue = format!(
-        "cd {root} && quorate tls request am --name {network}/alertmanager/main && \
-         quorate tls issue am/tls.csr --authority . --out am.pem && quorate tls install am am.pem --ca ca.pem"
+        "cd {root} && quorate tls renew am --name {network}/alertmanager/main --authority ."
     );
     run(&deployment, "o1", &issue);
     let route = url(&deployment, 1, "/api/v1/alertmanager");

@@ -2,6 +2,7 @@
 
 mod alarms;
 mod backups;
+mod certificates;
 mod drafts;
 mod events;
 mod fake;

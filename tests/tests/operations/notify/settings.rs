@@ -3,10 +3,11 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use quorate_ops::files::notify::Secrets;
 use quorate_tests::deployment::Options;
 use quorate_tests::manual::transcript;
 
-use super::{paste, run, secret, webhook};
+use super::{paste, secret, webhook};
 
 #[test]
 fn invalid_settings_name_the_key_and_never_the_secret() {
@@ -53,10 +54,9 @@ fn invalid_settings_name_the_key_and_never_the_secret() {
     }
     assert!(check("").status.success(), "neither file is required");
     let hook = webhook("x", "http://127.0.0.1/");
-    assert!(transcript(&check(&hook)).contains("quorate notify init"));
-    let init = format!("quorate notify init --config {config:?}");
-    assert_eq!(run(&deployment, "o1", &init).matches("created ").count(), 2);
-    assert!(run(&deployment, "o1", &init).contains("left unchanged"));
+    assert!(transcript(&check(&hook)).contains("`quorate up` creates"));
+    let create = || Secrets::generate().and_then(|it| it.write(folder)).expect("secrets").len();
+    assert_eq!((create(), create()), (2, 0));
     assert!(check(&hook).status.success());
 
     // The examples that `init` writes are valid once their files exist.
