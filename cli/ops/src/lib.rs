@@ -26,6 +26,7 @@ pub mod evidence;
 pub mod failure;
 pub mod files;
 pub mod guide;
+pub mod host;
 pub mod hosts;
 pub mod incarnation;
 pub mod install;

@@ -2,7 +2,7 @@
 //!
 //! * The deployment is founded once, and appears whole or not at all. While its folder exists, no key
 //!   or store is created again: a daemon that lost its store could otherwise sign or act twice.
-//! * The file authorises nothing. It sets the actions, which are each host's own settings. After the
+//! * The file authorises nothing. It sets the actions and the daemons' other settings. After the
 //!   founding it changes nothing that the charter lists, because only the voters amend that.
 //! * No agent is stopped while its host has a decision to carry out, because that would end the script.
 //! * Every step can be interrupted and repeated, and one command at a time works on a directory.
@@ -11,12 +11,13 @@ mod actions;
 mod found;
 
 use std::collections::BTreeSet;
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
+use quorate_node::Config;
 use quorate_platform::identity::Role;
 use quorate_platform::wait::Wait;
 use quorate_platform::{pace, proc};
@@ -24,9 +25,11 @@ use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, GetStatusRequest, MemberStatus};
 use serde::Serialize;
 
-use crate::background::{Daemon, POLL, Started};
-pub use crate::description::DeploymentFile;
+use crate::background::{self, Daemon, POLL, Started};
+use crate::description::DeploymentFile;
+use crate::door::process::Process;
 use crate::failure::{Failure, LocalReason};
+use crate::host::{self, Folder, Update};
 use crate::session::{CLIENT_CONFIG, LOCAL_FILE, LOCAL_STATE, Options, Session};
 use crate::{clock, files};
 
@@ -43,13 +46,13 @@ pub struct Local {
 }
 
 /// The result of [`Local::up`].
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 pub struct Changes {
     /// The name of the log.
     pub origin: String,
     /// Whether the keys, the charter and the stores were created now.
     pub founded: bool,
-    /// The hosts whose actions were written now.
+    /// The daemons whose settings were written now.
     pub configured: Vec<String>,
     /// The daemons that were started now.
     pub started: Vec<String>,
@@ -63,16 +66,8 @@ impl Local {
     /// # Errors
     /// The directory cannot be opened or locked.
     pub async fn open(directory: &Path) -> Result<Self, Failure> {
-        let failed = |error| Failure::file(directory, error);
-        let directory = directory.canonicalize().map_err(failed)?;
-        let lock = File::open(&directory).map_err(failed)?;
-        loop {
-            match lock.try_lock() {
-                Ok(()) => return Ok(Self { directory, _lock: lock }),
-                Err(TryLockError::WouldBlock) => tokio::time::sleep(POLL).await,
-                Err(TryLockError::Error(error)) => return Err(failed(error)),
-            }
-        }
+        let directory = directory.canonicalize().map_err(|why| Failure::file(directory, why))?;
+        Ok(Self { _lock: background::lock(&directory).await?, directory })
     }
 
     /// Returns the folder with the keys, stores and logs.
@@ -100,15 +95,27 @@ impl Local {
     /// # Errors
     /// The file contradicts the founded deployment, an action is invalid, or a daemon does not start.
     /// The other daemons go on running.
-    pub async fn up(&self, file: &DeploymentFile, say: &dyn Fn(&str)) -> Result<Changes, Failure> {
+    pub async fn up(
+        &self,
+        file: &DeploymentFile,
+        options: &host::Options,
+        say: &dyn Fn(&str),
+    ) -> Result<Changes, Failure> {
         let (state, daemons) = (self.state(), self.daemons_of(file));
         actions::check_programs(file, &self.directory)?;
         // A link that leads nowhere may be a volume that is not mounted.
-        let founded = state.symlink_metadata().is_err();
-        if founded {
-            found::found(file, &state, &daemons)?;
+        let mut changes =
+            Changes { founded: state.symlink_metadata().is_err(), ..Changes::default() };
+        if changes.founded {
+            found::check_room(file, &state, &daemons)?;
+            if options.dry_run {
+                let started = daemons.iter().filter(|_| !options.no_start).map(Daemon::name);
+                return Ok(Changes { started: started.collect(), ..changes });
+            }
+            found::found(file, &state)?;
         }
         let charter = files::read_charter(&state.join("charter.leaf"))?;
+        changes.origin = charter.origin.to_string();
         let session = self.session()?;
         found::check_unchanged(file, &charter, &session.context)?;
         // The agents of a copy would reach the original's coordinators, with the same keys.
@@ -118,38 +125,84 @@ impl Local {
             )
         })?;
 
-        let mut pending = Vec::new();
-        for host in &file.hosts {
-            pending.extend(actions::Update::due(file, host, agent(&state, &host.name))?);
+        let mut updates = Vec::new();
+        for daemon in &daemons {
+            updates.extend(self.update(file, daemon, changes.founded)?.map(|it| (daemon, it)));
         }
-        for update in &pending {
-            self.stop(&update.agent, say).await?;
-            update.apply()?;
-        }
-        let mut stopped = Vec::new();
-        for daemon in daemons_in(&state).iter().filter(|it| it.role == Role::Agent) {
-            if !daemons.contains(daemon) && self.stop(daemon, say).await? {
-                stopped.push(daemon.name());
+        let mut due = Vec::new();
+        // A daemon reads its settings only at its start, so it stops before they change. Agents go first.
+        for (daemon, (folder, update)) in updates.iter().rev() {
+            if update.changes_settings() {
+                changes.configured.insert(0, daemon.name());
+                due.push(*daemon);
+                if !options.dry_run {
+                    stop(daemon, say).await?;
+                    update.apply(folder)?;
+                }
+            }
+            if !options.dry_run {
+                update.commit(folder)?;
             }
         }
+        for daemon in daemons_in(&state).iter().filter(|it| it.role == Role::Agent) {
+            if !daemons.contains(daemon)
+                && daemon.process().is_some()
+                && (options.dry_run || stop(daemon, say).await?)
+            {
+                changes.stopped.push(daemon.name());
+            }
+        }
+        let is_due =
+            |it: &&Daemon| !options.no_start && (due.contains(it) || it.process().is_none());
+        let due = Vec::from_iter(daemons.iter().filter(is_due));
+        changes.started = due.iter().map(|it| it.name()).collect();
+        if !options.dry_run && !options.no_start {
+            Box::pin(self.start(&session, file, &due)).await?;
+        }
+        Ok(changes)
+    }
+
+    /// Compares a daemon's settings with the file. Unreadable ones are left to the daemon's own error.
+    fn update(
+        &self,
+        file: &DeploymentFile,
+        daemon: &Daemon,
+        is_new: bool,
+    ) -> Result<Option<(Folder, Update)>, Failure> {
+        let path = daemon.folder().to_owned();
+        let folder = Folder { role: daemon.role, path, state_directory: None };
+        if folder.load().is_err() {
+            return Ok(None);
+        }
+        let host = file.hosts.iter().find(|it| agent(&self.state(), &it.name) == *daemon);
+        let update = Update::of(&folder, |id, around| match host {
+            Some(host) => file.agent_files(host, around).map(|(files, _)| files),
+            None => file.trial_coordinator_files(id.unwrap_or_default()),
+        })?;
+        if let Some(host) = host.filter(|_| is_new || update.changes_settings()) {
+            actions::check_settings(file, host, &daemon.config)?;
+        }
+        Ok(Some((folder, update)))
+    }
+
+    /// Starts the daemons `due`, and waits until a decision can be made and carried out.
+    async fn start(
+        &self,
+        session: &Session,
+        file: &DeploymentFile,
+        due: &[&Daemon],
+    ) -> Result<(), Failure> {
         let began = clock::now()?;
-        let due = daemons.iter().filter(|daemon| daemon.process().is_none());
-        let mut started: Vec<Started> = due.map(Daemon::start).collect::<Result<_, _>>()?;
+        let mut started: Vec<Started> =
+            due.iter().map(|it| it.start()).collect::<Result<_, _>>()?;
         let wait = Wait::at_most(pace::stretch(READY_WITHIN), POLL);
         loop {
-            let readiness = Box::pin(self.readiness(&session, file, &started, began)).await;
+            let readiness = Box::pin(self.readiness(session, file, &started, began)).await;
             started.iter_mut().try_for_each(Started::check_alive)?;
-            let Err(missing) = readiness else { break };
+            let Err(missing) = readiness else { return Ok(()) };
             let late = Failure::local(LocalReason::WaitTimedOut, format!("not ready: {missing}"));
-            wait.again_or(late.help(format!("the logs are in {}", state.display()))).await?;
+            wait.again_or(late.help(format!("the logs are in {}", self.state().display()))).await?;
         }
-        Ok(Changes {
-            origin: charter.origin.to_string(),
-            founded,
-            configured: pending.iter().map(|update| update.host.to_string()).collect(),
-            started: started.iter().map(|one| one.daemon.name()).collect(),
-            stopped,
-        })
     }
 
     /// Connects as the first voter.
@@ -157,34 +210,6 @@ impl Local {
         let mut options = Options::new(LOOK_WITHIN);
         options.client_config = Some(self.state().join(CLIENT_CONFIG));
         Session::open(&options)
-    }
-
-    /// Stops `daemon` once it has no decision to carry out. Returns whether it ran.
-    async fn stop(&self, daemon: &Daemon, say: &dyn Fn(&str)) -> Result<bool, Failure> {
-        if daemon.role == Role::Agent
-            && let Ok(session) = self.session()
-        {
-            let mut has_said = false;
-            while daemon.process().is_some() && Box::pin(self.is_awaited(&session, daemon)).await {
-                if !std::mem::replace(&mut has_said, true) {
-                    let name = daemon.name();
-                    say(&format!(
-                        "waiting until {name} has ended its action; see `quorate status`"
-                    ));
-                }
-                tokio::time::sleep(POLL * 4).await;
-            }
-        }
-        daemon.stop().await
-    }
-
-    /// Returns whether a decision that is not stuck awaits the report of the agent `daemon`.
-    async fn is_awaited(&self, session: &Session, daemon: &Daemon) -> bool {
-        let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
-        let Ok(status) = session.client.get_status(request).await else { return false };
-        let actions = status.clusters.iter().filter_map(|it| it.action.as_ref());
-        let mut awaited = actions.filter(|it| !it.stuck).flat_map(|it| &it.awaited);
-        awaited.any(|name| last(name).parse().is_ok_and(|it| agent(&self.state(), &it) == *daemon))
     }
 
     /// Fails with what is still missing for a decision.
@@ -226,16 +251,23 @@ impl Local {
     /// There is no deployment here, or a daemon does not end.
     pub async fn down(&self, say: &dyn Fn(&str)) -> Result<Vec<String>, Failure> {
         let mut daemons = daemons_in(&self.state());
+        // The folders of `up --into`.
+        let of_host = host::ROLES.map(|role| daemon(role, &self.directory.join(role.as_str())));
+        let is_host = of_host.iter().any(|it| it.folder().exists());
+        daemons.extend(of_host.into_iter().filter(|it| it.config.is_file()));
         // The file names daemons whose folders were deleted, but a mistake in it must not prevent a stop.
         match self.file() {
             Ok(file) => daemons.extend(self.daemons_of(&file)),
-            Err(failure) if daemons.is_empty() => return Err(failure),
+            Err(failure) if daemons.is_empty() && !is_host => return Err(failure),
             Err(_) => {}
         }
         let mut stopped = Vec::new();
+        if Process::of(&self.directory).close().await? {
+            stopped.push("door".to_owned());
+        }
         // The agents go first, so that they can still report.
         for daemon in daemons.iter().rev() {
-            if self.stop(daemon, say).await? {
+            if stop(daemon, say).await? {
                 stopped.insert(0, daemon.name());
             }
         }
@@ -254,6 +286,19 @@ impl Local {
 pub fn has_stopped_daemon() -> bool {
     let state = Path::new(LOCAL_STATE).canonicalize();
     state.is_ok_and(|state| daemons_in(&state).iter().any(|daemon| daemon.process().is_none()))
+}
+
+/// Stops `daemon` once it has no decision to carry out. Returns whether it ran.
+async fn stop(daemon: &Daemon, say: &dyn Fn(&str)) -> Result<bool, Failure> {
+    let folder =
+        Folder { role: daemon.role, path: daemon.folder().to_owned(), state_directory: None };
+    if daemon.role == Role::Agent
+        && let (Ok(session), Ok(config)) = (folder.session(), Config::load(&daemon.config))
+    {
+        let (name, is_running) = (last(config.name.as_str()), || daemon.process().is_some());
+        Box::pin(background::await_idle(&session, name, &is_running, say)).await;
+    }
+    daemon.stop().await
 }
 
 fn daemon(role: Role, folder: &Path) -> Daemon {

@@ -282,7 +282,6 @@ fn deployment(args: &Guarding) -> Result<Deployment, Failure> {
         patience: Patience::REAL,
         raft: None,
         reader_listen: None,
-        is_local: false,
     })
 }
 

@@ -227,7 +227,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
-        Command::Up(args) => block_on(up::up(args, &env)),
+        Command::Up(args) => up::up(args, &env),
         Command::Apply(args) => block_on(Box::pin(apply::run(args, &env))),
         Command::Down(args) => block_on(up::down(args, &env)),
         Command::System(verb) => system::run(verb, &env),

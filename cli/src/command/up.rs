@@ -1,19 +1,25 @@
-//! `quorate up` and `quorate down`: start and stop the deployment that `quorate.toml` describes.
+//! `quorate up` and `quorate down`: make this machine match `quorate.toml`, and stop its daemons.
 
 mod folder;
+mod host;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 use quorate_attest::shell;
-use quorate_ops::description::Host;
+use quorate_ops::description::{DeploymentFile, FILE, Host};
 use quorate_ops::failure::Failure;
-use quorate_ops::local::{self, Changes, DeploymentFile, Local};
+use quorate_ops::host::{Options, ROLES};
+use quorate_ops::local::{self, Changes, Local};
 use quorate_ops::session::CLIENT_CONFIG;
+use quorate_ops::{door, install};
+use quorate_platform::file;
+use quorate_platform::identity::Role;
 use serde::Serialize;
 
-use crate::env::Env;
+use crate::confirm;
+use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, Tone, View};
 
@@ -22,21 +28,51 @@ use crate::output::{Paper, Tone, View};
 #[command(after_help = "\
 Examples:
   quorate up
-  quorate up ./trial -o json
+  sudo quorate up quorate.toml --host n1 --dry-run
+  quorate up quorate.toml --host n1 --into ./n1 --no-wait -o json
 
-The first run creates the keys, the charter and the stores in .quorate, beside quorate.toml. No later
-run creates one again: it starts the daemons that do not run, and restarts an agent whose actions have
-changed. It returns once a decision can be made. The daemons run until `quorate down` or a reboot.")]
+A new host makes its keys, and waits until the operators admit it with `quorate apply`. Then it gets its
+stores, settings and services. A later run restarts only a daemon whose settings have changed, and never
+creates a key or store again. A file with `voters` is a trial, which runs in .quorate beside the file.")]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct UpArgs {
-    /// The directory with quorate.toml, or a daemon's folder that `quorate init` has written
+    /// The deployment's file, its directory, or a daemon's folder that `quorate init` has written
     #[arg(default_value = ".")]
-    dir: PathBuf,
-    /// Install a daemon's folder, but do not start the daemon
+    path: PathBuf,
+    /// This machine's name in the file [default: the host that has its address]
+    #[arg(long, value_name = "NAME")]
+    host: Option<String>,
+    /// Keep the folders here, and run the daemons in the background instead of as services
+    #[arg(long, value_name = "DIR")]
+    into: Option<PathBuf>,
+    /// Run until the host matches the file; the default at a terminal
+    #[arg(long, conflicts_with_all = ["no_wait", "dry_run"])]
+    wait: bool,
+    /// Return while the host still waits for the operators
+    #[arg(long)]
+    no_wait: bool,
+    /// Only write the files, and start nothing
     #[arg(long)]
     no_start: bool,
-    /// Only list what installing a daemon's folder would change
+    /// Set this host's folders aside, and join with new keys
+    #[arg(long, value_name = "ROLE", num_args = 0..=1, require_equals = true, default_missing_value = "all")]
+    replace: Option<Replaced>,
+    /// Take the grant that `quorate apply --out` has written, instead of fetching it
+    #[arg(long, value_name = "FILE")]
+    grant: Option<PathBuf>,
+    /// Show what would happen, without changing anything
     #[arg(long)]
     dry_run: bool,
+    /// Be the process of a waiting host's door
+    #[arg(long, hide = true, exclusive = true)]
+    door: bool,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Replaced {
+    All,
+    Coordinator,
+    Agent,
 }
 
 /// Arguments of `down`.
@@ -48,7 +84,7 @@ Examples:
 
 It waits for a running action. It keeps the keys and the log, so `quorate up` goes on with them.")]
 pub(crate) struct DownArgs {
-    /// The directory with quorate.toml
+    /// The directory with a trial's quorate.toml, or that of `up --into`
     #[arg(default_value = ".")]
     dir: PathBuf,
 }
@@ -94,6 +130,7 @@ impl Described {
 #[serde(rename_all = "camelCase")]
 struct UpView {
     changed: bool,
+    dry_run: bool,
     #[serde(flatten)]
     changes: Changes,
     #[serde(flatten)]
@@ -105,17 +142,21 @@ struct UpView {
 
 impl View for UpView {
     fn draw(&self, paper: &mut Paper) {
-        let Changes { founded, started, stopped, .. } = &self.changes;
+        let Changes { founded, configured, started, stopped, .. } = &self.changes;
         let headline = if *founded {
-            "✔ founded and started".to_owned()
+            if started.is_empty() { "✔ founded" } else { "✔ founded and started" }.to_owned()
         } else if self.changed {
-            let parts = [("started", started), ("stopped", stopped)].into_iter();
+            let parts = [("configured", configured), ("started", started), ("stopped", stopped)]
+                .into_iter();
             let parts = parts.filter(|(_, names)| !names.is_empty());
             let parts = parts.map(|(verb, names)| format!("{verb} {}", names.join(", ")));
             format!("✔ {}", Vec::from_iter(parts).join("; "))
         } else {
             "✔ running; nothing has changed".to_owned()
         };
+        if self.dry_run {
+            paper.line("This is a dry run. A real one would end like this:");
+        }
         paper.toned(Tone::Good, headline);
         self.described.draw(paper);
         paper.line(format_args!("The keys and logs are in {}.", self.state.display()));
@@ -139,24 +180,58 @@ impl View for DownView {
     }
 }
 
-pub(crate) async fn up(args: UpArgs, env: &Env) -> CommandResult {
-    if let Some(role) = quorate_ops::install::role_of(&args.dir) {
-        return folder::run(role, &args.dir, args.dry_run, args.no_start, env);
+pub(crate) fn up(args: UpArgs, env: &Env) -> CommandResult {
+    let UpArgs { path, host, into, wait, no_wait, no_start, replace, grant, dry_run, door } = args;
+    if door {
+        return block_on(async { door::run().await.map(|()| Exit::Ok) });
     }
-    if args.dry_run || args.no_start {
-        return Err(Failure::usage(format!(
-            "{} has no agent.toml or coordinator.toml",
-            args.dir.display()
-        ))
-        .help("name a daemon's folder that `quorate init` has written"));
+    let is_for_host = host.is_some() || into.is_some() || replace.is_some() || grant.is_some();
+    let refuse_host_flags = |what: &str| {
+        let why = format!(
+            "{} is {what}, which takes no --host, --into, --replace or --grant",
+            path.display()
+        );
+        if is_for_host {
+            Err(Failure::usage(why).help("name the file of real hosts"))
+        } else {
+            Ok(())
+        }
+    };
+    if let Some(role) = install::role_of(&path) {
+        refuse_host_flags("a daemon's folder")?;
+        return folder::run(role, &path, dry_run, no_start, env);
     }
-    let local = Local::open(&args.dir).await?;
+    let replace = match replace {
+        None => Vec::new(),
+        Some(Replaced::All) => ROLES.to_vec(),
+        Some(Replaced::Coordinator) => vec![Role::Coordinator],
+        Some(Replaced::Agent) => vec![Role::Agent],
+    };
+    let options = Options { host, into, no_start, replace, grant, dry_run };
+    let source = DeploymentFile::locate(&path);
+    if DeploymentFile::read(&source)?.trial.is_none() {
+        let waits = wait || confirm::can_ask() && !(no_wait || no_start || dry_run);
+        return host::up(&source, options, waits, env);
+    }
+    refuse_host_flags("a trial on one machine")?;
+    if !source.ends_with(FILE) {
+        return Err(Failure::usage(format!("the file of a trial must have the name {FILE}"))
+            .help("rename it, so that the other commands find its deployment"));
+    }
+    let directory = if path.is_dir() { path.as_path() } else { file::parent(&source) };
+    block_on(Box::pin(trial(directory, &options, env)))
+}
+
+async fn trial(directory: &Path, options: &Options, env: &Env) -> CommandResult {
+    let local = Local::open(directory).await?;
     let file = local.file()?;
-    let changes = Box::pin(local.up(&file, &|words| env.printer.explain(words))).await?;
-    let (described, state) = (Described::of(&file), local.state());
-    let next_steps = next_steps(&args.dir, &state, &file, env);
-    let changed = changes.founded || !changes.started.is_empty() || !changes.stopped.is_empty();
-    env.succeed(&UpView { changed, changes, described, state, next_steps })
+    let changes = Box::pin(local.up(&file, options, &|words| env.printer.explain(words))).await?;
+    let (described, state, dry_run) = (Described::of(&file), local.state(), options.dry_run);
+    let runs = !dry_run && !options.no_start;
+    let next_steps = if runs { next_steps(directory, &state, &file, env) } else { Vec::new() };
+    let lists = [&changes.configured, &changes.started, &changes.stopped];
+    let changed = changes.founded || lists.iter().any(|names| !names.is_empty());
+    env.succeed(&UpView { changed, dry_run, changes, described, state, next_steps })
 }
 
 fn next_steps(directory: &Path, state: &Path, file: &DeploymentFile, env: &Env) -> Vec<String> {

@@ -131,6 +131,5 @@ pub(super) fn describe(
         // Long enough for a debug build on a busy host.
         raft: Some(RaftTimes { heartbeat_ms: 150, election_min_ms: 1_200, election_max_ms: 1_600 }),
         reader_listen: Some(ports.reader()),
-        is_local: false,
     })
 }

@@ -17,4 +17,5 @@ mod stops;
 mod system_file;
 mod tls;
 mod tutorial;
+mod up;
 mod upgrade;

@@ -374,7 +374,6 @@ mod tests {
             patience: Patience::REAL,
             raft: None,
             reader_listen: None,
-            is_local: false,
         };
         let charter = first(&deployment, example.origin.clone(), &keys).unwrap();
         amendment::finish(&charter).unwrap()

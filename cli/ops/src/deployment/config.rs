@@ -207,8 +207,7 @@ pub(crate) fn agent_among(
 pub(super) fn contexts(deployment: &Deployment) -> String {
     let folder = |operator: &String| (operator.clone(), format!("operators/{operator}"));
     let operators: Vec<_> = deployment.operators.iter().map(folder).collect();
-    let cluster = (!deployment.is_local).then_some(&deployment.cluster);
-    contexts_of(&operators, &coordinators(deployment), cluster)
+    contexts_of(&operators, &coordinators(deployment), Some(&deployment.cluster))
 }
 
 /// A context for each pair of an operator and the folder of that operator's identity.

@@ -219,9 +219,6 @@ pub struct Deployment {
     pub raft: Option<RaftTimes>,
     /// A plain-text listener of role `reader` at the first coordinator: the demo only.
     pub reader_listen: Option<SocketAddr>,
-    /// Whether its directory stays in place, and is never handed out. It is then private, and has
-    /// nothing for monitoring.
-    pub is_local: bool,
 }
 
 impl Deployment {

@@ -88,13 +88,7 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn run(&self) -> Result<Written, Failure> {
-        let is_local = self.deployment.is_local;
-        if is_local {
-            key_file::create_directory(self.root)?;
-            self.file(".gitignore", b"*\n")?;
-        } else {
-            self.directory(self.root)?;
-        }
+        self.directory(self.root)?;
         let origin = self.origin()?;
         let (keys, operators) = self.keys()?;
         let charter = first(self.deployment, origin, &keys)
@@ -115,9 +109,7 @@ impl Writer<'_> {
         let leaf = sign(charter.clone(), &operators).to_bytes();
         let authority = tls::create_authority(self.root, &self.deployment.network)?;
         self.file("charter.leaf", &leaf)?;
-        if !is_local {
-            self.identity(&authority, Role::Reader, "monitoring", "reader", &[])?;
-        }
+        self.identity(&authority, Role::Reader, "monitoring", "reader", &[])?;
         self.file("config.toml", config::contexts(self.deployment).as_bytes())?;
         for operator in &self.deployment.operators {
             self.identity(
@@ -134,9 +126,7 @@ impl Writer<'_> {
             let hosts = std::slice::from_ref(&addresses.host);
             self.identity(&authority, Role::Coordinator, &id, &folder, hosts)?;
             self.file(&format!("{folder}/charter.leaf"), &leaf)?;
-            if !is_local {
-                secrets.write(&self.root.join(&folder))?;
-            }
+            secrets.write(&self.root.join(&folder))?;
             let text = config::coordinator(self.deployment, at);
             self.settings(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
             self.stores(&self.root.join(&folder).join("coordinator.toml"))?;

@@ -66,7 +66,6 @@ impl Cluster {
             patience: Patience::REAL,
             raft: None,
             reader_listen: None,
-            is_local: false,
         }
     }
 }

@@ -146,7 +146,7 @@ fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Fail
 }
 
 /// Returns whether a process has locked a file of the default data directory.
-pub(super) fn is_in_use(folder: &Path) -> bool {
+pub(crate) fn is_in_use(folder: &Path) -> bool {
     let entries = fs::read_dir(folder.join("data")).into_iter().flatten().flatten();
     entries.map(|entry| entry.path()).any(|path| path.is_file() && is_locked(&path))
 }

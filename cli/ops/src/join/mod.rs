@@ -27,7 +27,7 @@ pub use cluster::{Cluster, Describe};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub use keys::{Roles, replacement_steps, request};
-pub(crate) use keys::{is_other_file, key_name};
+pub(crate) use keys::{is_in_use, is_other_file, key_name};
 pub use line::RequestLine;
 pub use newcomer::{Admission, Newcomer};
 pub use remote::{check_successor, enrol, signed_charter, standing};

@@ -1,28 +1,16 @@
-//! Gives each agent the actions of its host, in a file that its configuration includes.
-//!
-//! An agent reads that file only at its start. So it is stopped before the file changes, and a running
-//! agent always has the actions that its file shows.
+//! Checks the actions of a deployment on one machine, so that a mistake is named at its line.
 
 use std::path::{Path, PathBuf};
 
-use quorate_attest::id::MemberId;
 use quorate_attest::{run, shell};
 use quorate_member::host::program::locate;
 use quorate_node::{Agent, Config};
-use quorate_platform::file::{self, Replace};
+use quorate_platform::file;
 use rustix::fs::Access;
 use toml::{Table, Value};
 
-use crate::background::Daemon;
 use crate::description::{Action, DeploymentFile, Host};
 use crate::failure::{Failure, chain};
-
-/// The name of the included file.
-pub(super) const FILE: &str = "actions.toml";
-/// Its text without any action, with which every other text begins.
-pub(super) const NONE: &str = "# `quorate up` writes this file from quorate.toml.\n[adapter]\n";
-/// The directory of the deployment's file, seen from an agent's folder.
-const HOME: &str = "../..";
 
 /// Refuses a script that could not be run, before anybody votes for it.
 pub(super) fn check_programs(file: &DeploymentFile, directory: &Path) -> Result<(), Failure> {
@@ -53,53 +41,25 @@ pub(super) fn check_programs(file: &DeploymentFile, directory: &Path) -> Result<
     Ok(())
 }
 
-/// The new actions of one host, which its agent accepts.
-pub(super) struct Update<'a> {
-    pub(super) host: &'a MemberId,
-    pub(super) agent: Daemon,
-    text: String,
-}
-
-impl<'a> Update<'a> {
-    /// Validates the actions of `host`, and returns them unless its agent has them already.
-    pub(super) fn due(
-        file: &DeploymentFile,
-        host: &'a Host,
-        agent: Daemon,
-    ) -> Result<Option<Self>, Failure> {
-        let (actions, path) = (&host.actions, agent.folder().join(FILE));
-        // A relative path lets the directory move, but leads elsewhere if the agent's folder is behind a link.
-        let directory = file::parent(&file.path);
-        let is_below = agent.folder().join(HOME).canonicalize().is_ok_and(|it| it == directory);
-        let home = if is_below { Path::new(HOME) } else { directory };
-        let adapters = Table::from_iter([(run::ADAPTER.to_owned(), tables(actions, home))]);
-        let text = format!("{NONE}{}", Table::from_iter([("adapter".to_owned(), adapters.into())]));
-        if file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|old| old == text) {
-            return Ok(None);
-        }
-        // If the present settings are broken, the new ones may be the cure. The start then checks them.
-        let present = Config::load(&agent.config).ok().filter(|it| Agent::check(it).is_ok());
-        if let Some(mut config) = present {
-            for action in actions {
-                let alone = tables(std::slice::from_ref(action), home);
-                config.adapter.insert(run::ADAPTER.to_owned(), alone);
-                Agent::check(&config).map_err(|why| refuse(file, action, chain(&why)))?;
-            }
-        }
-        Ok(Some(Self { host: &host.name, agent, text }))
+/// Has the agent of `config` check each action of `host` by itself.
+pub(super) fn check_settings(
+    file: &DeploymentFile,
+    host: &Host,
+    config: &Path,
+) -> Result<(), Failure> {
+    let Ok(mut config) = Config::load(config) else { return Ok(()) };
+    let mut check = |actions: Table| {
+        config.adapter.insert(run::ADAPTER.to_owned(), actions.into());
+        Agent::check(&config).map(drop).map_err(|why| chain(&why))
+    };
+    // A fault that is not an action's shows at the agent's start.
+    if check(Table::new()).is_err() {
+        return Ok(());
     }
-
-    /// Replaces the file of the agent, which must be stopped.
-    pub(super) fn apply(&self) -> Result<(), Failure> {
-        let path = self.agent.folder().join(FILE);
-        file::replace(&path, self.text.as_bytes(), Replace::PRIVATE)
-            .map_err(|error| Failure::file(&path, error))
-    }
-}
-
-/// Returns the table `[adapter.run]`, whose commands run in `home`.
-fn tables(actions: &[Action], home: &Path) -> Value {
-    Table::from_iter(actions.iter().map(|action| action.in_directory(home))).into()
+    host.actions.iter().try_for_each(|action| {
+        let alone = Table::from_iter([action.in_directory(file::parent(&file.path))]);
+        check(alone).map_err(|why| refuse(file, action, why))
+    })
 }
 
 fn refuse(file: &DeploymentFile, action: &Action, why: impl std::fmt::Display) -> Failure {

@@ -1,24 +1,37 @@
 //! Founds the deployment that a file describes, and refuses a file that contradicts a founded one.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::path::Path;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{IdError, MemberId};
-use quorate_attest::run;
+use quorate_attest::id::MemberId;
+use quorate_platform::identity::Role;
+use quorate_platform::{file, key_file};
 use quorate_proto::names::last;
 
-use super::actions;
 use crate::background::{Daemon, check_free};
-use crate::deployment::system::Include;
-use crate::deployment::{self, Deployment, HostPort, Member, Patience, Policy};
-use crate::description::DeploymentFile;
+use crate::deployment::{HostPort, config};
+use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
-use crate::session::{Context, LOCAL_FILE, LOCAL_STATE};
+use crate::files::notify::Secrets;
+use crate::join::{CoordinatorRole, Grant, Issuer, Newcomer, Query, Roles, key_name, signed_grant};
+use crate::membership::{Applicant, Difference, difference};
+use crate::round::Round;
+use crate::session::{CLIENT_CONFIG, Context, LOCAL_FILE, LOCAL_STATE};
+use crate::signing::Signer;
+use crate::{files, tls};
 
-/// Creates the folder `state`. Its hosts have no actions yet.
-pub(super) fn found(
+/// A voter or a daemon, with a directory of its own like a newcomer on another machine.
+struct Founder {
+    role: Role,
+    name: MemberId,
+    newcomer: Newcomer,
+}
+
+/// Refuses to found while the daemons of a deleted deployment run, or a port is taken.
+pub(super) fn check_room(
     file: &DeploymentFile,
     state: &Path,
     daemons: &[Daemon],
@@ -29,9 +42,136 @@ pub(super) fn found(
             .help("put that folder back, or run `quorate down` to give its deployment up"));
     }
     check_ports(file, daemons)
-        .map_err(|failure| failure.help(format!("choose another `port` in {LOCAL_FILE}")))?;
-    let deployment = describe(file).map_err(|why| Failure::config(why.to_string()))?;
-    deployment::write(&deployment, state).map(drop)
+        .map_err(|failure| failure.help(format!("choose another `port` in {LOCAL_FILE}")))
+}
+
+/// Creates the folder `state`, which appears whole or not at all.
+pub(super) fn found(file: &DeploymentFile, state: &Path) -> Result<(), Failure> {
+    let new = file::with_suffix(state, ".unfinished");
+    // No daemon has run with the keys of an earlier attempt.
+    drop(fs::remove_dir_all(&new));
+    let founded = write(file.clone(), &new).and_then(|()| {
+        fs::rename(&new, state)
+            .and_then(|()| file::sync_directory(file::parent(state)))
+            .map_err(|why| Failure::file(state, why))
+    });
+    founded.inspect_err(|_| drop(fs::remove_dir_all(&new)))
+}
+
+/// Takes the steps of `up` and `apply` for every founder.
+fn write(mut file: DeploymentFile, root: &Path) -> Result<(), Failure> {
+    key_file::create_directory(&root.join("operators"))?;
+    files::create(&root.join(".gitignore"), b"*\n")?;
+    let founders = founders(&file, &root.join("new"))?;
+    let voters = Vec::from_iter(founders.iter().filter(|it| it.role == Role::Operator));
+    let key = |it: &&Founder| it.newcomer.directory.join(it.role.as_str()).join(key_name(it.role));
+    let signers: Vec<_> =
+        voters.iter().map(|it| Signer::open(&key(it))).collect::<Result<_, _>>()?;
+    for (operator, signer) in file.operators.iter_mut().zip(&signers) {
+        operator.key = Some(signer.vkey().clone());
+    }
+    let applicants = Vec::from_iter(founders.iter().map(Founder::applicant));
+    let (Difference::Draft(draft), Some(first)) =
+        (difference(&file, None, &applicants)?, signers.first())
+    else {
+        return Err(file.refuse(1, "it describes no complete deployment"));
+    };
+    let mut round = Round::new(draft.charter, None);
+    round.sign(&signers)?;
+    let (charter, authority) = (round.signed(), tls::create_authority(root, &file.network)?);
+    let issuer = Issuer {
+        charter,
+        coordinators: &BTreeMap::new(),
+        authority: Some(&authority),
+        trusted: "",
+        describe: &|query: &Query| file.describe(query),
+    };
+    let around = Surroundings {
+        charter: &charter.statement,
+        coordinators: issuer.coordinators,
+        program: None,
+    };
+    for founder in &founders {
+        let (newcomer, request) = (&founder.newcomer, &founder.newcomer.line.request);
+        let grant = signed_grant::sign(Grant::certify(&issuer, request)?.0, request, first)?;
+        let (folder, settings) = founder.settings(&file, &around)?;
+        newcomer.accept(
+            &newcomer.verify(&grant, &file.trust(None))?,
+            &[(founder.role, settings)].into(),
+        )?;
+        let (own, folder) = (newcomer.directory.join(founder.role.as_str()), root.join(folder));
+        fs::rename(own, &folder).map_err(|why| Failure::file(&folder, why))?;
+        if founder.role == Role::Coordinator {
+            Secrets::generate()?.write(&folder)?;
+        }
+    }
+    let contexts = voters.iter().map(|it| (it.name.to_string(), format!("operators/{}", it.name)));
+    let addresses = file.coordinator_addresses(&around);
+    let contexts = config::contexts_of(&Vec::from_iter(contexts), &addresses, None);
+    files::create(&root.join(CLIENT_CONFIG), contexts.as_bytes())?;
+    files::create(&root.join("charter.leaf"), &charter.to_bytes())?;
+    fs::remove_dir_all(root.join("new")).map_err(|why| Failure::file(root, why))
+}
+
+/// Makes every founder's keys below `directory`.
+fn founders(file: &DeploymentFile, directory: &Path) -> Result<Vec<Founder>, Failure> {
+    let mut all = Vec::new();
+    let mut add = |role: Role, name: MemberId, roles: Roles| {
+        let own = directory.join(format!("{role}-{name}"));
+        Newcomer::prepare(&own, &file.network, &roles)
+            .map(|newcomer| all.push(Founder { role, name, newcomer }))
+    };
+    for name in file.operators.iter().map(|it| &it.name) {
+        add(
+            Role::Operator,
+            name.clone(),
+            Roles { operator: Some(name.clone()), ..Roles::default() },
+        )?;
+    }
+    for (id, own) in (1_u64..).zip(file.coordinators()) {
+        let at = |port| HostPort { host: own.host.clone(), port };
+        let role =
+            CoordinatorRole { client: at(own.client_port), peer: at(own.peer_port), beside: None };
+        let name = id.to_string().parse().map_err(|why| file.refuse(1, why))?;
+        add(Role::Coordinator, name, Roles { coordinator: Some(role), ..Roles::default() })?;
+    }
+    for host in &file.hosts {
+        add(Role::Agent, host.name.clone(), file.roles(host))?;
+    }
+    Ok(all)
+}
+
+impl Founder {
+    fn applicant(&self) -> Applicant {
+        let (name, line) = (self.name.clone(), self.newcomer.line.clone());
+        Applicant {
+            name,
+            request: line.request.clone(),
+            line,
+            door: None,
+            is_named: true,
+            party: None,
+            at: 1,
+        }
+    }
+
+    /// Returns the name of its folder, and its files.
+    fn settings(
+        &self,
+        file: &DeploymentFile,
+        around: &Surroundings<'_>,
+    ) -> Result<(String, Files), Failure> {
+        let (role, name) = (self.role, self.name.as_str());
+        if role == Role::Operator {
+            let text = client_config(name, around.charter, around.coordinators);
+            return Ok((format!("operators/{name}"), [(CLIENT_CONFIG.to_owned(), text)].into()));
+        }
+        let files = match name.parse() {
+            Ok(id) if role == Role::Coordinator => file.trial_coordinator_files(id)?,
+            _ => file.agent_files(file.host(name)?, around)?.0,
+        };
+        Ok((format!("{role}-{name}"), files))
+    }
 }
 
 /// Checks the ports of the coordinators that do not run. `daemons` begins with all coordinators.
@@ -42,39 +182,6 @@ pub(super) fn check_ports(file: &DeploymentFile, daemons: &[Daemon]) -> Result<(
         check_free(one.listen(one.peer_port))?;
     }
     Ok(())
-}
-
-fn describe(file: &DeploymentFile) -> Result<Deployment, IdError> {
-    let host = |name: &MemberId| Member {
-        name: name.clone(),
-        domain: None,
-        probe: String::new(),
-        command: Vec::new(),
-        pid_file: PathBuf::new(),
-        ban_list: None,
-        include: Some(Include {
-            file: actions::FILE.to_owned(),
-            text: actions::NONE.to_owned(),
-            ..Include::default()
-        }),
-    };
-    let members = Vec::from_iter(file.hosts.iter().map(|it| host(&it.name)));
-    Ok(Deployment {
-        network: file.network.clone(),
-        cluster: run::HOSTS.parse()?,
-        adapter: run::ADAPTER.parse()?,
-        policy: Policy::real(members.len()),
-        members,
-        coordinators: file.coordinators(),
-        shared_hosts: Vec::new(),
-        faults: deployment::faults_default(file.trial.map_or(0, |it| it.coordinators)),
-        operators: file.operators.iter().map(|it| it.name.to_string()).collect(),
-        playbooks: Vec::new(),
-        patience: Patience::REAL,
-        raft: None,
-        reader_listen: None,
-        is_local: true,
-    })
 }
 
 /// Compares the file with the `first` charter, and with the addresses in the voters' `context`.
@@ -110,7 +217,7 @@ pub(super) fn check_unchanged(
         file.path.display()
     ))
     .help(format!(
-        "undo that edit; the voters change the charter with `quorate join` or `quorate charter`. \
+        "undo that edit; the voters change the charter with `quorate charter`. \
          Or begin anew, with other keys and an empty log: run `quorate down`, \
          move {LOCAL_STATE} away, and run `quorate up`"
     )))

@@ -59,8 +59,8 @@ pub(crate) struct DisarmArgs {
 }
 
 #[derive(Clone, Copy)]
-enum Change<'a> {
-    Arm(&'a ArmArgs),
+enum Change {
+    Arm { restart: Restart, rehearses: bool, start_limit: Duration },
     Disarm { is_forced: bool },
 }
 
@@ -100,17 +100,49 @@ impl View for ModeView {
 }
 
 pub(super) fn arm(args: &ArmArgs, env: &Env) -> CommandResult {
-    change(&args.subject, Change::Arm(args), env)
+    let restart = match (args.no_restart, args.accept_downtime) {
+        (true, _) => Restart::Never,
+        (false, true) => Restart::Always,
+        (false, false) => Restart::IfSpared,
+    };
+    let (rehearses, start_limit) = (!args.no_rehearsal, args.start_timeout);
+    change(&args.subject, Change::Arm { restart, rehearses, start_limit }, env)
 }
 
 pub(super) fn disarm(args: &DisarmArgs, env: &Env) -> CommandResult {
     change(&args.subject, Change::Disarm { is_forced: args.anyway }, env)
 }
 
-fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {
-    let arming = if let Change::Arm(args) = asked { Some(args) } else { None };
-    let armed = arming.is_some();
-    let Some(path) = &subject.config else { return block_on(Box::pin(amend(subject, armed, env))) };
+/// Arms or disarms this host for `up`, with the defaults of the two commands.
+pub(crate) fn switch(config: &Path, armed: bool, env: &Env) -> Result<(), Failure> {
+    let (restart, start_limit) = (Restart::IfSpared, Duration::from_mins(15));
+    let (asked, verb) = if armed {
+        (Change::Arm { restart, rehearses: true, start_limit }, "arm")
+    } else {
+        (Change::Disarm { is_forced: false }, "disarm")
+    };
+    let env = Env { printer: env.printer.nested(), ..env.clone() };
+    change_host(config, asked, &env).map(drop).map_err(|failure| {
+        let Some(help) = failure.help.clone().filter(|it| it.contains("--")) else {
+            return failure;
+        };
+        let command = format!("quorate system {verb} --config {}", config.display());
+        failure.help(format!("{help}; these options belong to `{command}`"))
+    })
+}
+
+fn change(subject: &Subject, asked: Change, env: &Env) -> CommandResult {
+    match &subject.config {
+        Some(path) => change_host(path, asked, env),
+        None => block_on(Box::pin(amend(subject, matches!(asked, Change::Arm { .. }), env))),
+    }
+}
+
+fn change_host(path: &Path, asked: Change, env: &Env) -> CommandResult {
+    let (armed, rehearses, start_limit) = match asked {
+        Change::Arm { rehearses, start_limit, .. } => (true, rehearses, start_limit),
+        Change::Disarm { .. } => (false, false, Duration::ZERO),
+    };
     let config = &Config::load(path).map_err(|error| service::refused(path, &error))?;
     let _lock = lock(path)?;
     let gate =
@@ -119,17 +151,10 @@ fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {
     let installed = machine.folder(Role::Agent).join("agent.toml").canonicalize().ok();
     let is_installed = path.canonicalize().is_ok_and(|it| Some(it) == installed);
     let machine = (is_installed && machine.has_services()).then_some(machine);
-    let rehearses = arming.is_some_and(|args| !args.no_rehearsal);
     let programs = &HostPrograms { config, machine, rehearses, agent: OnceCell::new(), env };
-    let start_limit = arming.map_or(Duration::ZERO, |args| args.start_timeout);
     let host = Host { config, gate, console: env, programs, start_limit };
     match asked {
-        Change::Arm(args) => {
-            let restart = match (args.no_restart, args.accept_downtime) {
-                (true, _) => Restart::Never,
-                (false, true) => Restart::Always,
-                (false, false) => Restart::IfSpared,
-            };
+        Change::Arm { restart, .. } => {
             // Ctrl-C must not end this command while the member is stopped.
             let runtime = runtime()?;
             let ended = runtime.block_on(Box::pin(host.arm(restart, Box::pin(interrupt()))));

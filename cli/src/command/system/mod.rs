@@ -1,6 +1,6 @@
 //! `quorate system`: arms and starts a guarded cluster, and tests a system's disaster recovery.
 
-mod arm;
+pub(super) mod arm;
 mod start;
 mod test;
 

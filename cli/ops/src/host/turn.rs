@@ -1,0 +1,90 @@
+//! Waits until a daemon can be spared for a restart.
+//!
+//! A fleet's tool runs `up` on all hosts at once, and coordinators that look at the same moment all find
+//! each other running. They have no lock that works without a quorum, so each goes only in its own slot
+//! of the clock.
+
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_platform::pace;
+use quorate_platform::wait::Wait;
+use quorate_proto::names::last;
+
+use super::Host;
+use super::folder::{Config, Folder};
+use crate::background::{POLL, await_idle};
+use crate::clock;
+use crate::failure::{Failure, LocalReason};
+use crate::mailbox::gather;
+use crate::session::Session;
+
+/// The length of a slot, and the part of it in which a restart may begin. The rest covers the time
+/// until the others see it, and the difference between two clocks.
+const SLOT_MS: u64 = 3_000;
+const OPEN_MS: u64 = 1_500;
+const SPARED_WITHIN: Duration = Duration::from_secs(60);
+
+impl Host<'_> {
+    pub(super) async fn await_turn(&self, folder: &Folder) -> Result<(), Failure> {
+        // A daemon whose certificate nobody accepts has no part in anything.
+        let Ok(session) = folder.session() else { return Ok(()) };
+        match folder.load()? {
+            Config::Agent(config) => {
+                let is_running = || self.is_running(folder);
+                let agent = last(config.name.as_str());
+                Box::pin(await_idle(&session, agent, &is_running, self.say)).await;
+                Ok(())
+            }
+            Config::Coordinator(config) => {
+                let charter = match folder.charter_in_force().await {
+                    Some(charter) => charter,
+                    None => folder.charter()?,
+                };
+                Box::pin(self.await_quorum(&session, &charter, config.id)).await
+            }
+        }
+    }
+
+    /// Waits until the other coordinators are a quorum, unless they are none with this one either.
+    async fn await_quorum(
+        &self,
+        session: &Session,
+        charter: &Charter,
+        own: u64,
+    ) -> Result<(), Failure> {
+        let ids = Vec::from_iter(charter.node_ids());
+        let threshold = usize::try_from(charter.threshold).unwrap_or(usize::MAX);
+        let needed = threshold.max(ids.len() / 2 + 1).min(ids.len().saturating_sub(1));
+        let rank = ids.iter().position(|id| *id == own).unwrap_or_default() as u64;
+        let is_own_slot = || {
+            let now = clock::now_ms();
+            now / SLOT_MS % ids.len().max(1) as u64 == rank && now % SLOT_MS < OPEN_MS
+        };
+        let (wait, mut has_said) = (Wait::at_most(pace::stretch(SPARED_WITHIN), POLL * 4), false);
+        loop {
+            let ask = |id| {
+                let client = session.client.clone();
+                async move { client.status_of(id, false).await }
+            };
+            let answers = gather(ids.iter().copied(), ask).await.answers;
+            // One that has just started counts when it follows a leader again.
+            let others = answers.iter().filter(|(id, it)| **id != own && it.leader_id != 0).count();
+            let has_nothing_to_lose = ids.contains(&own) && answers.len() < needed;
+            if has_nothing_to_lose || others >= needed && is_own_slot() {
+                return Ok(());
+            }
+            if others < needed && !std::mem::replace(&mut has_said, true) {
+                (self.say)("waiting until the other coordinators are a quorum without this one");
+            }
+            let late = Failure::local(
+                LocalReason::WaitTimedOut,
+                format!(
+                    "coordinator {own} goes on with its earlier settings: the quorum needs {needed} \
+                     others, and has {others}"
+                ),
+            );
+            wait.again_or(late.help("follow `quorate status`, and repeat this command")).await?;
+        }
+    }
+}

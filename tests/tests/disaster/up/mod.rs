@@ -1,0 +1,29 @@
+//! `quorate up` and `quorate apply`: hosts and operators in folders of their own, with one file.
+//!
+//! Each test is a script in this folder, which runs after `site.sh`.
+
+use quorate_tests::manual;
+
+fn run(name: &str) {
+    manual::run_script(&["disaster/up/site", &format!("disaster/up/{name}")], "", "10m");
+}
+
+#[test]
+fn three_hosts_and_operators_found_add_a_sink_and_replace_a_host() {
+    run("lifecycle");
+}
+
+#[test]
+fn no_file_makes_a_host_create_a_key_or_store_again() {
+    run("wrong-files");
+}
+
+#[test]
+fn a_new_host_takes_only_its_own_operators_grant_and_survives_any_interruption() {
+    run("admission");
+}
+
+#[test]
+fn a_folder_of_init_is_adopted_with_its_owners_settings() {
+    run("adoption");
+}
