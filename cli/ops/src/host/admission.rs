@@ -161,7 +161,6 @@ impl Host<'_> {
             }
         }
         if !self.options.dry_run {
-            // The daemons' own checks follow before their start.
             newcomer.accept(admission, &settings)?;
             report.warnings.extend_from_slice(&admission.warnings);
         }

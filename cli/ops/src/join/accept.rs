@@ -10,12 +10,9 @@ use std::path::{Component, Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
-use quorate_attest::id::CharterId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
 use quorate_attest::watch::HostMode;
-use quorate_coordinator::Coordinator;
-use quorate_node::Agent;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
 use quorate_platform::file::{self, Replace};
@@ -35,28 +32,6 @@ pub(crate) const UNFINISHED: &str = ".unfinished.toml";
 /// The text of each file of each role's folder, by its path there.
 pub type Settings = BTreeMap<Role, BTreeMap<String, String>>;
 
-/// The result of [`Newcomer::accept`](super::Newcomer::accept).
-#[derive(Debug)]
-pub struct Accepted {
-    /// The pinned charter.
-    pub charter: CharterId,
-    /// The completed folders.
-    pub roles: Vec<Joined>,
-    /// Reasons why an agent would not start yet.
-    pub warnings: Vec<String>,
-}
-
-/// One completed folder.
-#[derive(Debug)]
-pub struct Joined {
-    /// Its identity.
-    pub identity: Identity,
-    /// Its main configuration file.
-    pub config: PathBuf,
-    /// Whether it has a TLS certificate. If not, `tls.csr` beside the configuration requests one.
-    pub is_certified: bool,
-}
-
 /// Completes the folders in `directory` from `grant`. Complete ones are left unchanged.
 pub(super) fn complete(
     directory: &Path,
@@ -64,14 +39,12 @@ pub(super) fn complete(
     charter: &Charter,
     settings: &Settings,
     authority: Option<&OwnAuthority>,
-) -> Result<Accepted, Failure> {
+) -> Result<(), Failure> {
     let folders = Folder::all(directory, grant, charter)?;
     // Two runs may have waited for the same grant. The second then finds complete folders.
     let first = folders.first().map_or(directory, |folder| folder.path.as_path());
     let _lock = fs::File::open(first).inspect(|folder| drop(folder.lock()));
-    let mut accepted = Accepted { charter: charter.id(), roles: Vec::new(), warnings: Vec::new() };
     for folder in folders {
-        let config = folder.path.join(folder.main);
         if !folder.is_complete() {
             let files = settings.get(&folder.identity.role()).filter(|files| {
                 files.contains_key(folder.main) && files.keys().all(|name| is_configuration(name))
@@ -82,13 +55,8 @@ pub(super) fn complete(
         {
             folder.certify(grant, charter, authority)?;
         }
-        let is_certified = folder.path.join(tls::CERTIFICATE).exists();
-        if is_certified {
-            accepted.warnings.extend(check(folder.identity.role(), &config));
-        }
-        accepted.roles.push(Joined { identity: folder.identity, config, is_certified });
     }
-    Ok(accepted)
+    Ok(())
 }
 
 /// Creates the empty stores of the coordinator that `config` describes.
@@ -147,7 +115,7 @@ impl<'a> Folder<'a> {
         let key_path = path.join(key_name(role));
         if !key_path.exists() {
             return Err(Failure::file(&key_path, "there is no such key")
-                .help("name the directory in which `quorate join request` made this request"));
+                .help("put it back, or make a new request"));
         }
         let (public, main) = match role {
             Role::Coordinator => (key_file::load(&key_path)?.public(), "coordinator.toml"),
@@ -254,21 +222,6 @@ pub(crate) fn is_configuration(name: &str) -> bool {
         || name == "playbooks/.keep"
         || name == crate::deployment::system::SETUP_FILE;
     matches!(parts.as_slice(), [Component::Normal(_)]) && is_known
-}
-
-/// Returns why the daemon of a complete folder would not start.
-fn check(role: Role, config: &Path) -> Vec<String> {
-    let checked = || -> Result<Vec<String>, Box<dyn std::error::Error>> {
-        if role == Role::Agent {
-            return Ok(Agent::check(&quorate_node::Config::load(config)?)?);
-        }
-        if role == Role::Coordinator {
-            Coordinator::check(&quorate_coordinator::Config::load(config)?)?;
-        }
-        Ok(Vec::new())
-    };
-    checked()
-        .unwrap_or_else(|error| vec![format!("the {role} would not start: {}", chain(&*error))])
 }
 
 pub(crate) fn has_files(directory: &Path) -> bool {

@@ -1,24 +1,23 @@
-//! The newcomer's first step: generates its keys and writes the request.
+//! The newcomer's first step: generates its keys and signs the request.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::id::{Domain, MemberId, NetworkName};
 use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
-use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_member::host::is_locked;
-use quorate_platform::file::{self, Replace};
+use quorate_platform::file;
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
 
 use super::accept::{has_files, used};
-use super::party_folder::{OwnAuthority, record_party};
+use super::party_folder::OwnAuthority;
 use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request};
 use crate::failure::Failure;
 use crate::signing::Signer;
-use crate::{clock, files, tls};
+use crate::{files, tls};
 
 /// The roles that one host asks for.
 #[derive(Debug, Clone, Default)]
@@ -29,8 +28,6 @@ pub struct Roles {
     pub operator: Option<MemberId>,
     /// The operator's OpenSSH public key, if `ssh-agent` holds the private one.
     pub ssh_key: Option<PathBuf>,
-    /// Whether existing folders of these roles are renamed instead of refused.
-    pub move_aside: bool,
     /// The organisation that owns the keys, in a deployment with parties.
     pub party: Option<Domain>,
     /// The folder of that party's TLS authority. Without it, `DIRECTORY/authority` is used or created.
@@ -46,103 +43,6 @@ pub(crate) const fn key_name(role: Role) -> &'static str {
         Role::Agent => "vote.pem",
         Role::Operator | Role::Reader | Role::Alertmanager => "key.pem",
     }
-}
-
-/// Returns whether `path` holds something that a new request must not replace.
-pub(crate) fn is_other_file(path: &Path) -> bool {
-    let is_request = |bytes: Vec<u8>| bytes.starts_with(b"quorate-join-request/");
-    path.exists() && !files::read_note(path).is_ok_and(is_request)
-}
-
-/// Generates the keys of `roles` in `directory/ROLE`, and writes the request to `out`. Also returns
-/// the folders that were moved aside.
-///
-/// # Errors
-/// A role's folder exists or is in use, or a write failed. No new folder is left behind.
-pub fn request(
-    directory: &Path,
-    network: &NetworkName,
-    roles: &Roles,
-    out: &Path,
-) -> Result<(Request, Vec<PathBuf>), Failure> {
-    let wanted = [
-        (Role::Coordinator, roles.coordinator.is_some()),
-        (Role::Agent, roles.agent.is_some()),
-        (Role::Operator, roles.operator.is_some()),
-    ];
-    let wanted = wanted.into_iter().filter(|(_, is_wanted)| *is_wanted);
-    let folders: Vec<PathBuf> = wanted.map(|(role, _)| directory.join(role.as_str())).collect();
-    if is_other_file(out) {
-        return Err(
-            Failure::exists(out, "exists and is not a join request").help("choose another --out")
-        );
-    }
-    let moved = make_room(&folders, roles.move_aside)?;
-    let made = ensure(directory, network, roles).and_then(|request| {
-        for (party, folder) in roles.party.iter().cycle().zip(&folders) {
-            record_party(folder, party)?;
-        }
-        let note = sign(directory, &request)?;
-        file::replace(out, &note, Replace::DURABLE).map_err(|error| Failure::file(out, error))?;
-        Ok((request, moved))
-    });
-    if made.is_err() {
-        // These keys are known nowhere. Report the original failure, even if this fails too.
-        folders.iter().for_each(|folder| drop(fs::remove_dir_all(folder)));
-    }
-    made
-}
-
-/// Returns the commands that replace the coordinator of `config` on its own host, as a sentence.
-pub fn replacement_steps(config: &quorate_coordinator::Config) -> String {
-    let charter = files::read_charter(&config.charter).ok();
-    let network = charter.as_ref().map_or("NETWORK", |charter| charter.origin.network.as_str());
-    let address = config.clients.get(&config.id).map_or("HOST", String::as_str);
-    let mut request = shell::quorate("join request").argument("new");
-    request = request.option("--network", network).option("--coordinator", address);
-    let beside = charter.as_ref().map(|charter| charter.agents_on_host(config.id));
-    if let Some(agent) = beside.as_ref().and_then(|agents| agents.first()) {
-        request = request.option("--beside", format!("{}/{}", agent.cluster, agent.member));
-    }
-    if let Some(party) = charter.as_ref().and_then(|it| it.party_of_coordinator(config.id)) {
-        request = request.option("--party", party);
-    }
-    if charter.as_ref().is_some_and(tls::has_pins) {
-        request = request.option("--authority", "DIR");
-    }
-    let approve = shell::quorate("join approve").argument("new/join.request");
-    let approve = approve.option("--replace", format!("coordinator/{}", config.id));
-    let accept = shell::quorate("join accept").argument("new").argument("new/join.grant");
-    format!(
-        "replace it under a new id and key: run `{request}` here, have the operators run `{approve} \
-         --key KEY --key KEY`, then run `{accept}` here"
-    )
-}
-
-/// Refuses or renames those of `folders` that hold files.
-fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Failure> {
-    let is_free = |folder: &Path| {
-        !folder.exists() || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
-    };
-    let taken: Vec<&PathBuf> = folders.iter().filter(|folder| !is_free(folder)).collect();
-    for folder in &taken {
-        let exists = |why: &str| Failure::exists(folder, why);
-        if !move_aside {
-            return Err(exists("already exists and is left unchanged").help(
-                "to replace it, stop its daemon and any member that keeps data in it, and add \
-                 --move-aside; or choose another directory",
-            ));
-        }
-        if is_in_use(folder) {
-            return Err(exists("a running daemon uses it").help("stop the daemon first"));
-        }
-    }
-    let now = clock::now()?.get();
-    let rename = |folder: &PathBuf| {
-        let aside = folder.with_extension(format!("replaced-{now}"));
-        fs::rename(folder, &aside).map(|()| aside).map_err(|error| Failure::file(folder, error))
-    };
-    taken.into_iter().map(rename).collect()
 }
 
 /// Returns whether a process has locked a file of the default data directory.
@@ -259,18 +159,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_moved_aside_only_after_its_journal_is_closed() {
+    fn a_folder_is_in_use_until_its_journal_is_closed() {
         let base = tempfile::tempdir().unwrap();
-        let folders = [base.path().join("agent")];
-        let data = folders[0].join("data");
+        let data = base.path().join("data");
         fs::create_dir_all(&data).unwrap();
         let owner = Owner::new("q.org/agent/n1".parse().unwrap(), "kv".parse().unwrap());
         let instance = JournalInstance::from_bytes([7; 16]);
         let journal = Journal::create(&data.join("journal.redb"), &owner, instance).unwrap();
 
-        let refusal = make_room(&folders, true).unwrap_err();
-        assert!(refusal.to_string().contains("a running daemon uses it"), "{refusal}");
+        assert!(is_in_use(base.path()));
         drop(journal);
-        assert!(make_room(&folders, true).unwrap()[0].join("data/journal.redb").exists());
+        assert!(!is_in_use(base.path()));
     }
 }

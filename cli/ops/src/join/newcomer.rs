@@ -11,7 +11,7 @@ use quorate_platform::key_file;
 use quorate_proto::client::grant_topic;
 use zeroize::Zeroizing;
 
-use super::accept::{Accepted, Settings, complete};
+use super::accept::{Settings, complete};
 use super::grant::Grant;
 use super::keys::{self, Roles};
 use super::line::RequestLine;
@@ -129,13 +129,10 @@ impl Newcomer {
     ///
     /// # Errors
     /// A key has had a store before, or a write failed. The same call then goes on.
-    pub fn accept(&self, admission: &Admission, settings: &Settings) -> Result<Accepted, Failure> {
-        let Admission { charter: Signed { statement: charter, .. }, grant, warnings, .. } =
-            admission;
+    pub fn accept(&self, admission: &Admission, settings: &Settings) -> Result<(), Failure> {
+        let charter = &admission.charter.statement;
         let own = OwnAuthority::pinned(&self.directory, charter, &self.line.request)?;
-        let mut accepted = complete(&self.directory, grant, charter, settings, own.as_ref())?;
-        accepted.warnings.extend_from_slice(warnings);
-        Ok(accepted)
+        complete(&self.directory, &admission.grant, charter, settings, own.as_ref())
     }
 
     /// Deletes the request, once it is answered.

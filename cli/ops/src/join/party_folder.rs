@@ -1,26 +1,21 @@
-//! The files about its party that a host keeps between `join request` and `join accept`.
-//!
-//! ```text
-//! authority/     the party's TLS authority, or a link to it; only one host needs its ca.key
-//! ROLE/party     the party that this role's key has asked to belong to
-//! ```
+//! The TLS authority of a newcomer's party: the folder `authority`, or a link to it. Only one of the
+//! party's machines needs its key.
 
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{Domain, KeyName, NetworkName};
+use quorate_attest::id::NetworkName;
 use quorate_attest::key::VerifierKey;
 
 use super::draft::listed;
-use super::materials::{AUTHORITY_FOLDER, AUTHORITY_KEY};
 use super::request::Request;
 use crate::failure::Failure;
-use crate::files;
 use crate::tls::{self, Authority};
 
-const PARTY_FILE: &str = "party";
+const AUTHORITY_FOLDER: &str = "authority";
+const AUTHORITY_KEY: &str = "ca.key";
 
 /// The TLS authority of this host's party.
 pub(super) struct OwnAuthority {
@@ -55,7 +50,7 @@ impl OwnAuthority {
     }
 
     /// Opens the authority in `directory`, if there is one.
-    pub(super) fn find(directory: &Path, network: &NetworkName) -> Result<Option<Self>, Failure> {
+    fn find(directory: &Path, network: &NetworkName) -> Result<Option<Self>, Failure> {
         let folder = directory.join(AUTHORITY_FOLDER);
         folder.exists().then(|| Self::open(&folder, network)).transpose()
     }
@@ -96,32 +91,4 @@ impl OwnAuthority {
 
 fn resolved(folder: &Path) -> Result<PathBuf, Failure> {
     fs::canonicalize(folder).map_err(|error| Failure::file(folder, error))
-}
-
-/// Records in a role's `folder` that its key asks to belong to `party`.
-pub(super) fn record_party(folder: &Path, party: &Domain) -> Result<(), Failure> {
-    files::create(&folder.join(PARTY_FILE), format!("{party}\n").as_bytes())
-}
-
-/// Refuses a charter that does not give `name` the party that its `folder` has asked for. A charter
-/// without parties would otherwise avoid the owner's consent. Returns whether it has asked for one.
-pub(super) fn check_party(
-    folder: &Path,
-    charter: &Charter,
-    name: &KeyName,
-) -> Result<bool, Failure> {
-    let path = folder.join(PARTY_FILE);
-    if !path.exists() {
-        return Ok(false);
-    }
-    let text = files::read_edited(&path)?;
-    let (asked, given) = (text.trim(), charter.party_of(name));
-    if given.as_ref().is_some_and(|party| party.as_str() == asked) {
-        return Ok(true);
-    }
-    let given = given.map_or_else(|| "no party".to_owned(), |party| format!("the party {party}"));
-    Err(Failure::unverified(format!(
-        "the grant's charter gives {name} to {given}, but the request asked for the party {asked}"
-    ))
-    .help("ask for a charter that was drafted from your request, and for its grant"))
 }

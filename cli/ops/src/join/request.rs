@@ -1,7 +1,6 @@
 //! The join request: the public keys and addresses of one host, signed by each of its new keys.
 
 use std::fmt;
-use std::path::Path;
 use std::str::FromStr;
 
 use base64ct::{Base64, Encoding as _};
@@ -16,7 +15,7 @@ use quorate_platform::identity::Role;
 use super::legacy;
 use crate::deployment::HostPort;
 use crate::failure::{Failure, chain};
-use crate::{files, tls};
+use crate::tls;
 
 /// The bytes of a certificate in one `authority` line, as in PEM.
 const AUTHORITY_LINE_BYTES: usize = 48;
@@ -139,18 +138,6 @@ pub(super) fn check_signers<S: Statement>(
 }
 
 impl Request {
-    /// Reads a request, and verifies that each of its keys signed it.
-    ///
-    /// # Errors
-    /// The file is no request, or was changed after it was made.
-    pub fn read_file(path: &Path) -> Result<Self, Failure> {
-        let refused = |why: String| {
-            Failure::unverified(format!("{}: is not a valid join request: {why}", path.display()))
-                .help("copy join.request from the new host again; it must not be edited")
-        };
-        Self::verified(&files::read_note(path)?).map_err(refused)
-    }
-
     /// Parses a note, and verifies that each of its keys signed it.
     pub(super) fn verified(note: &[u8]) -> Result<Self, String> {
         if let Some(read) = legacy::join_request(note) {

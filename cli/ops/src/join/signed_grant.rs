@@ -6,7 +6,7 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
 
-use super::grant::{Envelope, Grant};
+use super::grant::Grant;
 use super::request::Request;
 use crate::failure::{Failure, chain};
 use crate::signing::Signer;
@@ -44,21 +44,10 @@ pub fn may_grant(charter: &Charter, key: &VerifierKey) -> bool {
 impl Grant {
     /// Signs the grant as the answer to `request`.
     pub fn sign(&mut self, request: &Request, signer: &Signer) -> Result<(), Failure> {
-        self.approval = Some(approve(self, request, signer)?);
+        let note = signer.sign(Approval::of(request, self))?.to_bytes();
+        self.approval = Some(String::from_utf8_lossy(&note).into_owned());
         Ok(())
     }
-}
-
-fn approve(grant: &Grant, request: &Request, signer: &Signer) -> Result<String, Failure> {
-    let note = signer.sign(Approval::of(request, grant))?.to_bytes();
-    Ok(String::from_utf8_lossy(&note).into_owned())
-}
-
-/// Signs `grant` as the answer to `request`, for a mailbox.
-pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<Vec<u8>, Failure> {
-    let envelope = Envelope::new(approve(&grant, request, signer)?, grant);
-    // Strings, lists and maps with string keys always serialise.
-    Ok(serde_json::to_vec(&envelope).unwrap_or_default())
 }
 
 /// Returns the operator who has signed `grant`, and the fingerprint of the request that it answers.
@@ -83,6 +72,7 @@ mod tests {
 
     use super::*;
     use crate::files;
+    use crate::join::grant::Envelope;
     use crate::join::{RequestLine, Trust};
 
     fn frozen(name: &str) -> String {

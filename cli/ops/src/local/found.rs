@@ -16,7 +16,7 @@ use crate::deployment::{HostPort, config};
 use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
 use crate::files::notify::Secrets;
-use crate::join::{CoordinatorRole, Grant, Issuer, Newcomer, Query, Roles, key_name, signed_grant};
+use crate::join::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
 use crate::membership::{Applicant, Difference, difference};
 use crate::round::Round;
 use crate::session::{CLIENT_CONFIG, Context, LOCAL_FILE, LOCAL_STATE};
@@ -84,7 +84,7 @@ fn write(mut file: DeploymentFile, root: &Path) -> Result<(), Failure> {
         coordinators: &BTreeMap::new(),
         authority: Some(&authority),
         trusted: "",
-        describe: &|query: &Query| file.describe(query),
+        describe: &|cluster| file.describe(cluster),
     };
     let around = Surroundings {
         charter: &charter.statement,
@@ -93,10 +93,11 @@ fn write(mut file: DeploymentFile, root: &Path) -> Result<(), Failure> {
     };
     for founder in &founders {
         let (newcomer, request) = (&founder.newcomer, &founder.newcomer.line.request);
-        let grant = signed_grant::sign(Grant::certify(&issuer, request)?.0, request, first)?;
+        let (mut grant, _) = Grant::certify(&issuer, request)?;
+        grant.sign(request, first)?;
         let (folder, settings) = founder.settings(&file, &around)?;
         newcomer.accept(
-            &newcomer.verify(&grant, &file.trust(None))?,
+            &newcomer.verify(&grant.to_bytes(), &file.trust(None))?,
             &[(founder.role, settings)].into(),
         )?;
         let (own, folder) = (newcomer.directory.join(founder.role.as_str()), root.join(folder));

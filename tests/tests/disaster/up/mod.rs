@@ -24,6 +24,16 @@ fn a_new_host_takes_only_its_own_operators_grant_and_survives_any_interruption()
 }
 
 #[test]
+fn each_edit_of_the_file_becomes_one_amendment() {
+    run("amendments");
+}
+
+#[test]
+fn an_exported_file_has_no_difference_to_its_charter() {
+    run("export");
+}
+
+#[test]
 fn a_folder_of_init_is_adopted_with_its_owners_settings() {
     run("adoption");
 }
