@@ -164,7 +164,7 @@ impl<D: Document> Round<D> {
         }
         // The new lines come first, so they replace unverified ones in the same keys' names.
         note::join(&mut all, &self.signed);
-        self.basis().map(|basis| <D as Document>::check(&all, basis)).transpose()?;
+        self.basis().map(|basis| D::check_signers(&all, basis)).transpose()?;
         self.signed = all;
         Ok(())
     }
@@ -201,7 +201,7 @@ impl<D: Document> Round<D> {
     pub fn is_complete(&self) -> bool {
         self.knows_all_keys()
             && self.missing().is_none()
-            && self.basis().is_none_or(|basis| <D as Document>::check(&self.signed, basis).is_ok())
+            && self.basis().is_none_or(|basis| D::check_signers(&self.signed, basis).is_ok())
     }
 
     fn knows_all_keys(&self) -> bool {
