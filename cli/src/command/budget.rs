@@ -40,7 +40,7 @@ pub(crate) struct ShowArgs {
 pub(crate) struct ResetArgs {
     /// The target whose circuit breaker is open
     target: String,
-    /// The cluster; optional if there is only one
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters

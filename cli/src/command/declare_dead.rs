@@ -20,7 +20,7 @@ use crate::output::time::parse_span;
 const WAIT_DEFAULT: Duration = Duration::from_mins(15);
 
 /// Arguments of `declare-dead`.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
   quorate declare-dead shop
@@ -45,6 +45,39 @@ the rejoins of the members that are dead then. It asks again for anything that c
 pub(crate) struct Args {
     /// The guarded cluster; optional if there is only one
     cluster: Option<ClusterId>,
+    #[command(flatten)]
+    declaring: Declaring,
+    /// Admit the new hosts that have printed these fingerprints; --confirm covers only named hosts
+    #[arg(
+        long = "fingerprint",
+        value_delimiter = ',',
+        value_name = "DIGEST,…",
+        help_heading = "New hosts"
+    )]
+    fingerprints: Vec<Digest>,
+    /// The directory with quorate.toml and ca.key [default: the current one, or the operator's own]
+    #[arg(long, value_name = "DIR", help_heading = "New hosts")]
+    deployment: Option<PathBuf>,
+    /// Issue no certificates; the new hosts get theirs from your own authority
+    #[arg(long, help_heading = "New hosts")]
+    own_ca: bool,
+    /// Make a plan of your own, instead of going on with the one that the survivor holds
+    #[arg(long, help_heading = "Lost coordinators")]
+    new_plan: bool,
+    /// Suspend the surviving hosts without a prompt; --confirm does not imply it
+    #[arg(long, help_heading = "Lost coordinators")]
+    suspend: bool,
+    /// A file from `recover abort`, one per survivor of a plan that this key signed
+    #[arg(long, value_name = "FILE", help_heading = "Lost coordinators")]
+    abort: Vec<PathBuf>,
+    /// Attest that the survivors of a plan that this key signed before are destroyed
+    #[arg(long, help_heading = "Lost coordinators")]
+    survivor_destroyed: bool,
+}
+
+/// The options of every guided declaration. The help is that of `declare-dead`.
+#[derive(Debug, clap::Args)]
+struct Declaring {
     /// Attest that these members' hosts are powered off, and that their members do not run until the
     /// survivor has restarted; a paused or disconnected host is not off
     #[arg(long, value_delimiter = ',', value_name = "MEMBER,…")]
@@ -78,37 +111,39 @@ pub(crate) struct Args {
     /// A parameter of the declaration, such as work-ms=N
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param)]
     params: Vec<Param>,
-    /// Admit the new hosts that have printed these fingerprints; --confirm covers only named hosts
-    #[arg(
-        long = "fingerprint",
-        value_delimiter = ',',
-        value_name = "DIGEST,…",
-        help_heading = "New hosts"
-    )]
-    fingerprints: Vec<Digest>,
-    /// The directory with quorate.toml and ca.key [default: the current one, or the operator's own]
-    #[arg(long, value_name = "DIR", help_heading = "New hosts")]
-    deployment: Option<PathBuf>,
-    /// Issue no certificates; the new hosts get theirs from your own authority
-    #[arg(long, help_heading = "New hosts")]
-    own_ca: bool,
-    /// Make a plan of your own, instead of going on with the one that the survivor holds
-    #[arg(long, help_heading = "Lost coordinators")]
-    new_plan: bool,
-    /// Suspend the surviving hosts without a prompt; --confirm does not imply it
-    #[arg(long, help_heading = "Lost coordinators")]
-    suspend: bool,
-    /// A file from `recover abort`, one per survivor of a plan that this key signed
-    #[arg(long, value_name = "FILE", help_heading = "Lost coordinators")]
-    abort: Vec<PathBuf>,
-    /// Attest that the survivors of a plan that this key signed before are destroyed
-    #[arg(long, help_heading = "Lost coordinators")]
-    survivor_destroyed: bool,
+}
+
+impl Declaring {
+    fn options(&self, cluster: Option<ClusterId>) -> Options {
+        Options {
+            cluster,
+            powered_off: self.powered_off.clone(),
+            stays_off: self.stays_off.clone(),
+            keys: self.keys.clone(),
+            no_wait: self.no_wait,
+            reason: self.reason.clone(),
+            accept_loss: self.accept_loss,
+            params: self.params.clone(),
+            details: self.details,
+            confirm: self.confirmation.confirm.clone(),
+            limit: self.wait.flatten().unwrap_or(WAIT_DEFAULT),
+            ..Options::default()
+        }
+    }
 }
 
 pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
-    let (options, inner) = (options(args), nested(env));
-    Box::pin(declare_dead::run(&options, env, &inner)).await
+    let options = Options {
+        own_ca: args.own_ca,
+        suspend: args.suspend,
+        new_plan: args.new_plan,
+        abort: args.abort.clone(),
+        survivor_destroyed: args.survivor_destroyed,
+        fingerprints: args.fingerprints.clone(),
+        deployment: args.deployment.clone(),
+        ..args.declaring.options(args.cluster.clone())
+    };
+    Box::pin(declare_dead::run(&options, env, &nested(env))).await
 }
 
 /// Returns the environment of the steps.
@@ -118,27 +153,4 @@ fn nested(env: &Env) -> Env {
     // A stale read would hide a lost quorum.
     inner.global.connection.stale = false;
     inner
-}
-
-fn options(args: &Args) -> Options {
-    Options {
-        cluster: args.cluster.clone(),
-        powered_off: args.powered_off.clone(),
-        stays_off: args.stays_off.clone(),
-        keys: args.keys.clone(),
-        no_wait: args.no_wait,
-        reason: args.reason.clone(),
-        accept_loss: args.accept_loss,
-        params: args.params.clone(),
-        own_ca: args.own_ca,
-        suspend: args.suspend,
-        new_plan: args.new_plan,
-        details: args.details,
-        abort: args.abort.clone(),
-        survivor_destroyed: args.survivor_destroyed,
-        fingerprints: args.fingerprints.clone(),
-        confirm: args.confirmation.confirm.clone(),
-        limit: args.wait.flatten().unwrap_or(WAIT_DEFAULT),
-        deployment: args.deployment.clone(),
-    }
 }

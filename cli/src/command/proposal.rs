@@ -121,7 +121,7 @@ pub(crate) struct CreateArgs {
     /// Also cast your own approving vote
     #[arg(long)]
     approve: bool,
-    /// The key to sign that vote with [default: key.pem of the identity]
+    /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE", requires = "approve")]
     key: Option<PathBuf>,
     #[command(flatten)]

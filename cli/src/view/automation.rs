@@ -137,13 +137,6 @@ pub(super) fn draw_overrides(paper: &mut Paper, overrides: &[Override]) {
     }
 }
 
-impl View for quorate_proto::pb::v1::ListOverridesResponse {
-    fn draw(&self, paper: &mut Paper) {
-        read_line(paper, self.read.as_ref());
-        draw_overrides(paper, &self.overrides);
-    }
-}
-
 impl View for SubmitOverrideResponse {
     fn draw(&self, paper: &mut Paper) {
         let rows = self.r#override.iter().map(|one| override_row(paper, one)).collect();

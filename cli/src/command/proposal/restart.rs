@@ -59,7 +59,7 @@ pub(crate) struct RestartArgs {
     /// of the operators must then approve [default: none]
     #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
     accept_loss: Option<AcceptedLoss>,
-    /// The key to sign your votes with [default: key.pem of the identity]
+    /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]

@@ -52,7 +52,7 @@ const START_THEM: &str =
     "If the lost hosts can come back soon, start them instead: nothing is lost then.";
 
 /// The options of `declare-dead`, whose help describes them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[allow(missing_docs, reason = "the fields are the flags of the command")]
 pub struct Options {
     pub cluster: Option<ClusterId>,
