@@ -25,7 +25,7 @@ Examples:
 
 It founds the deployment, or adds, replaces and removes operators, hosts, members and clusters, and sets
 the values of [charter] and `armed`. Each operator runs it with the same file, until enough have signed.
-A new operator's first run only makes the key, and writes its public half into the file.")]
+It also renews certificates. A new operator's first run only makes the key, and writes its public half into the file.")]
 pub(crate) struct ApplyArgs {
     /// The deployment's file, or the directory with quorate.toml
     #[arg(default_value = ".")]
@@ -95,6 +95,10 @@ impl View for AppliedView {
         }
         if !granted.is_empty() {
             paper.line(format_args!("Granted: {}.", granted.join(", ")));
+        }
+        if !self.applied.certificates.is_empty() {
+            paper.heading("Certificates");
+            self.applied.certificates.iter().for_each(|step| paper.line(format_args!("  {step}")));
         }
         for warning in warnings.iter().skip(self.applied.shown) {
             paper.toned(Tone::Warn, format!("● {warning}"));

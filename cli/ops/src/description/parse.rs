@@ -73,6 +73,9 @@ impl DeploymentFile {
             toml::from_str(text).map_err(|why| lines.unparsed(&why))?;
         let network: NetworkName = value(&written.network, &["network"], &lines)?;
         check_network(&network).map_err(|why| lines.refuse(&["network"], why))?;
+        if let Some(Err(why)) = written.authorities.as_deref().map(crate::tls::parse_authorities) {
+            return Err(lines.refuse(&["authorities"], why));
+        }
         let trial = written.trial(&lines)?;
         let operators = written.operators(&network, &lines)?;
 

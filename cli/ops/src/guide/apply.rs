@@ -5,6 +5,7 @@
 //! * A flag confirms no key that only a door vouches for: anybody on the network can open one.
 //! * Each run does what is still missing, so it can be interrupted and repeated, in any order.
 
+mod certificates;
 mod signing;
 
 use std::collections::BTreeMap;
@@ -88,6 +89,8 @@ pub struct Applied {
     pub waits_for: Vec<String>,
     /// The newcomers who got their grants from this run.
     pub granted: Vec<String>,
+    /// What this run has done about the renewal of certificates.
+    pub certificates: Vec<String>,
     /// Consequences that the operator may not expect.
     pub warnings: Vec<String>,
     /// How many of the warnings the screen has shown.
@@ -255,7 +258,8 @@ impl Apply<'_> {
         options: &Options,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
-        if Context::of(options)?.endpoints.is_empty() {
+        let context = Context::of(options)?;
+        if context.endpoints.is_empty() {
             return Err(Failure::config(format!(
                 "this machine has no operator of {}",
                 file.network
@@ -264,6 +268,8 @@ impl Apply<'_> {
                 "add --as NAME to found or to join it, or set QUORATE_CONFIG to your config.toml",
             ));
         }
+        let is_new = applied.changed;
+        Box::pin(self.renew_own(file, &context, applied)).await?;
         let session = Session::open(options)?;
         let (signers, authority) = (
             self.signers(&session.context)?,
@@ -271,7 +277,7 @@ impl Apply<'_> {
         );
         let hosts = Vec::from_iter(&file.hosts);
         let doors = membership::knock(file, &hosts).await;
-        let may_be_founding = applied.changed || !doors.is_empty();
+        let may_be_founding = is_new || !doors.is_empty();
         let read = if may_be_founding && !is_running(file, &doors).await {
             // The context may reach the coordinators at other addresses, so ask, but briefly.
             let mut brief = options.clone();
@@ -301,6 +307,7 @@ impl Apply<'_> {
             own_ca: self.own_ca,
             folder: self.folder(),
         };
+        Box::pin(self.renew_others(&delivery, &standing.charter, applied)).await;
         let draft = match membership::difference(file, Some(&standing), &all)? {
             Difference::None(warnings) => {
                 applied.warnings.extend(warnings);
@@ -328,6 +335,7 @@ impl Apply<'_> {
         }
         let delivery = Delivery { charter: round.signed(), ..delivery };
         Box::pin(self.hand_out(&delivery, &all, applied)).await?;
+        Box::pin(self.renew_others(&delivery, &round.signed().statement, applied)).await;
         // Another party's signer may have been faster with the grant, but cannot enrol this one's agent.
         for newcomer in new
             .iter()

@@ -80,11 +80,11 @@ impl Renewal<'_> {
     /// certificate could not open. With its `authority`, she replaces such a certificate by herself.
     ///
     /// # Errors
-    /// As [`Self::host`], or `signer` refuses.
+    /// As [`Self::host`], or her key among `signers` refuses.
     pub async fn operator(
         &mut self,
         context: &Context,
-        signer: &Signer,
+        signers: &[Signer],
         authority: Option<&Authority>,
     ) -> Result<(), Failure> {
         let folder = context.identity.as_deref().filter(|it| it.join(tls::CERTIFICATE).exists());
@@ -99,8 +99,9 @@ impl Renewal<'_> {
             }
             self.changes.push(format!("renew the certificate of {}", short(&identity.key_name())));
         }
-        self.take(&holder).await?;
-        if let Some((client, request)) = self.next_request(&holder)?
+        if self.take(&holder).await?
+            && let Some(signer) = signers.iter().find(|it| *it.name() == identity.key_name())
+            && let Some((client, request)) = self.next_request(&holder)?
             && holder.lacks(&client, &request, signer).await
         {
             self.post(&holder, &client, &signer.sign(request)?).await?;

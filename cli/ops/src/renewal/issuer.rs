@@ -55,7 +55,7 @@ impl Renewal<'_> {
     pub async fn issue(
         &mut self,
         session: &Session,
-        signer: &Signer,
+        signers: &[Signer],
         charter: &Charter,
         authority: &Authority,
     ) -> Result<(), Failure> {
@@ -77,12 +77,13 @@ impl Renewal<'_> {
         let topic = grant_topic(&Digest::of(&ticket(own)));
         let (requests, posted) =
             (mailboxes.read(RENEWAL_TOPIC).await?, mailboxes.read(&topic).await?);
-        let letter = self.answer(&issuer, signer.name(), &requests, &posted)?;
+        let caller = session.identity.as_ref().map(Identity::key_name);
+        let letter = self.answer(&issuer, caller.as_ref(), &requests, &posted)?;
         let copies = posted.iter().filter(|it| it.body == letter.as_bytes());
-        let copies = copies.filter(|it| it.author == signer.name().as_str()).count();
+        let copies = copies.filter(|it| caller.as_ref().is_some_and(|own| it.author == own.as_str())).count();
         if !self.is_dry_run && !letter.is_empty() && copies < mailboxes.hosts.len() {
             mailboxes.post(&topic, letter.as_bytes()).await?;
-            self.operator(&session.context, signer, Some(authority)).await?;
+            self.operator(&session.context, signers, Some(authority)).await?;
         }
         Ok(())
     }
@@ -91,7 +92,7 @@ impl Renewal<'_> {
     fn answer(
         &mut self,
         issuer: &Issuer<'_>,
-        caller: &KeyName,
+        caller: Option<&KeyName>,
         requests: &[Letter],
         posted: &[Letter],
     ) -> Result<String, Failure> {
@@ -127,7 +128,7 @@ impl Renewal<'_> {
                 letter += &tls::issue(issuer.authority, &request, issuer.validity)?;
                 self.changes.push(format!("issue a certificate for {}", short(name)));
             }
-            waiting.extend((*name != caller).then(|| short(name)));
+            waiting.extend((Some(*name) != caller).then(|| short(name)));
         }
         let next = "run `quorate up` on a host, and `quorate apply` as an operator";
         for (names, what) in

@@ -26,16 +26,23 @@ use crate::tls::CertificateInfo;
 
 /// One run of `up` or `apply`, and what it has done. Every step can be repeated. Coordinators that do not
 /// answer cause a warning at most, because that run may be the one that brings them back.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Renewal<'a> {
     /// The authorities that the deployment's file lists, in PEM. The last one is to issue.
-    pub authorities: Option<&'a str>,
+    authorities: Option<&'a str>,
     /// Whether nothing is written or posted.
-    pub is_dry_run: bool,
+    is_dry_run: bool,
     /// The changes that were made, or would be.
     pub changes: Vec<String>,
     /// What is left for people to do.
     pub warnings: Vec<String>,
+}
+
+impl<'a> Renewal<'a> {
+    /// Begins a run.
+    pub const fn new(authorities: Option<&'a str>, is_dry_run: bool) -> Self {
+        Self { authorities, is_dry_run, changes: Vec::new(), warnings: Vec::new() }
+    }
 }
 
 /// Returns whether less than a third of a certificate's life is left.

@@ -14,7 +14,7 @@ use quorate_tests::deployment::{Deployment, Options};
 use super::{WITHIN, reload, shell};
 
 fn run_of(authorities: Option<&str>) -> Renewal<'_> {
-    Renewal { authorities, ..Renewal::default() }
+    Renewal::new(authorities, false)
 }
 
 async fn up_agent<'a>(folder: &Path, authorities: Option<&'a str>) -> Renewal<'a> {
@@ -48,7 +48,7 @@ pub(super) async fn apply<'a>(
         ..session::Options::new(WITHIN)
     };
     let context = Context::of(&options).expect("a context");
-    let signer = Signer::of(None, &context).expect("a key");
+    let signer = [Signer::of(None, &context).expect("a key")];
     let authority = authority.map(|folder| tls::authority(folder).expect("an authority"));
     let mut run = run_of(authorities);
     run.operator(&context, &signer, authority.as_ref()).await.expect("her own certificate");
@@ -110,7 +110,7 @@ async fn only_what_is_due_is_renewed_once_and_only_for_the_charters_key() {
     assert!(first.warnings.iter().any(|it| it.contains("renewal of agent/n3")), "{first:?}");
     let again = apply(&deployment, "o1", Some(root), None).await;
     assert!(again.changes.is_empty(), "{again:?}");
-    let mut dry = Renewal { is_dry_run: true, ..Renewal::default() };
+    let mut dry = Renewal::new(None, true);
     assert!(dry.host(Role::Agent, &root.join("agent-n1/agent.toml")).await.expect("a dry run"));
     assert_eq!(days_left(&root.join("agent-n1")), 0);
 
@@ -147,7 +147,7 @@ async fn a_new_authority_waits_for_every_daemon_and_the_old_one_cannot_be_droppe
     assert!(early.warnings[0].contains("until agent/n2, agent/n3, coordinator/1"), "{early:?}");
     let config = deployment.agents["n1"].folder.join("agent.toml");
     for is_dry_run in [true, false] {
-        let mut run = Renewal { is_dry_run, ..run_of(Some(&only_new)) };
+        let mut run = Renewal::new(Some(&only_new), is_dry_run);
         let refusal = run.host(Role::Agent, &config).await.expect_err("its issuer is missing");
         assert!(refusal.message.contains("no trusted authority issued it"), "{refusal:?}");
     }
