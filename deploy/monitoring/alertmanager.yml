@@ -1,5 +1,6 @@
 # Alertmanager for Quorate; see docs/how-to/monitor.md. Paths are relative to this file.
-# Copy reader/ca.pem and a coordinator's alertmanager.token beside it.
+# Copy reader/ca.pem and the coordinators' shared alertmanager.token beside it. If each has its own token,
+# give each URL its own http_config.
 route:
   receiver: on-call
   group_by: [alertname, cluster]

@@ -7,6 +7,7 @@
 //! * Every step can be interrupted and repeated, and one command at a time works on a host.
 
 mod admission;
+mod certificates;
 mod daemons;
 mod folder;
 mod settings;
@@ -159,7 +160,7 @@ impl<'a> Host<'a> {
                 continue;
             }
             if self.roles().any(|role| role == folder.role) {
-                Box::pin(self.converge(&folder, &mut report)).await?;
+                Box::pin(self.converge_and_renew(&folder, &mut report)).await?;
             } else {
                 Box::pin(self.retire(&folder, &mut report)).await?;
             }

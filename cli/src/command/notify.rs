@@ -1,21 +1,16 @@
 //! `quorate notify`: sinks, deliveries and the webhook key.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use quorate_ops::failure::Failure;
-use quorate_ops::files::{
-    COORDINATOR_CONFIG,
-    notify::{Secrets, own_like},
-};
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{Decision, InspectSinksResponse, ListNotificationsRequest};
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::Format;
-use crate::view::notify::{CreatedFiles, Keys, Tests, draw_notification};
+use crate::view::notify::{Keys, Tests, draw_notification};
 
 /// Subcommands of `notify`.
 #[derive(Debug, Subcommand)]
@@ -35,14 +30,6 @@ Examples:
 A test opens one PagerDuty alert of severity `info`, and resolves it after 15 s.
 `quorate doctor --all` lists each coordinator's sinks.")]
     Test(TestArgs),
-    /// Create the webhook key and Alertmanager's token for a deployment that lacks them
-    #[command(after_help = "\
-Examples:
-  quorate notify init
-  quorate notify init --config prod/coordinator-1/coordinator.toml
-
-Run it for one coordinator, and copy both files to the others.")]
-    Init(InitArgs),
 }
 
 /// Arguments of `notify list`.
@@ -66,25 +53,10 @@ pub(crate) struct TestArgs {
     coordinator: Option<u64>,
 }
 
-/// Arguments of `notify init`.
-#[derive(Debug, Args)]
-pub(crate) struct InitArgs {
-    /// The coordinator's configuration file; the secrets are written beside it
-    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
-    config: PathBuf,
-}
-
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::List(args) => list(&args, env).await,
         Verb::Test(args) => test(&args, env).await,
-        Verb::Init(InitArgs { config }) => {
-            let loaded = quorate_coordinator::Config::load(&config)
-                .map_err(|error| crate::service::refused(&config, &error))?;
-            let created = Secrets::generate()?.write(quorate_platform::file::parent(&config))?;
-            created.iter().try_for_each(|path| own_like(path, &loaded.cosign_key))?;
-            env.succeed(&CreatedFiles { created })
-        }
     }
 }
 
@@ -95,7 +67,7 @@ pub(super) async fn webhook_keys(env: &Env) -> CommandResult {
         coordinators.into_iter().flat_map(|one| one.public_keys).collect();
     if public_keys.is_empty() {
         let failure = Failure::config("no coordinator has a key");
-        return Err(failure.help("run `quorate notify init`, then restart the coordinators"));
+        return Err(failure.help("run `quorate up` on each coordinator's host"));
     }
     env.succeed(&Keys { public_keys })
 }

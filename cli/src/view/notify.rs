@@ -1,7 +1,6 @@
 //! Drafts, notifications and sinks.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
 
 use quorate_proto::pb::v1::{
     Delivery, DeliveryState, DismissDraftResponse, Draft, DraftState, InspectSinksResponse,
@@ -155,21 +154,5 @@ pub(crate) struct Keys {
 impl View for Keys {
     fn draw(&self, paper: &mut Paper) {
         self.public_keys.iter().for_each(|key| paper.line(key));
-    }
-}
-
-/// The result of `notify init`.
-#[derive(Serialize)]
-pub(crate) struct CreatedFiles {
-    pub(crate) created: Vec<PathBuf>,
-}
-
-impl View for CreatedFiles {
-    fn draw(&self, paper: &mut Paper) {
-        if self.created.is_empty() {
-            return paper.line("the key and the token exist, and are left unchanged");
-        }
-        self.created.iter().for_each(|path| paper.line(format_args!("created {}", path.display())));
-        paper.line("Copy them to every other coordinator with mode 0600, then restart each.");
     }
 }

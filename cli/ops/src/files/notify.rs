@@ -1,4 +1,4 @@
-//! The secrets that all coordinators share: the webhook key and Alertmanager's token.
+//! A coordinator's secrets for notifications: the webhook key and Alertmanager's token.
 
 use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! The side of a certificate's holder: installs what was issued, and leaves the next request.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,12 +26,16 @@ use crate::tls::{self, Authority, CertificateInfo};
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
 /// Quorate backdates its certificates by this time, and another authority may not.
 const BACKDATED: Duration = Duration::from_hours(1);
+/// The marker beside a daemon's settings, so that an interrupted run still ends in a reload.
+const RELOAD_DUE: &str = "reload-due";
 
 /// An identity directory, and the coordinators that its owner knows.
 struct Holder<'a> {
     folder: &'a Path,
     endpoints: &'a [Endpoint],
     charter: Option<&'a Path>,
+    /// The file that exists from before a change until a daemon has reloaded.
+    marker: Option<PathBuf>,
 }
 
 impl Renewal<'_> {
@@ -61,10 +65,12 @@ impl Renewal<'_> {
         {
             return Ok(false);
         }
-        let (holder, before) =
-            (Holder { folder, endpoints: &endpoints, charter: Some(&charter) }, self.changes.len());
+        let (marker, before) = (config.with_file_name(RELOAD_DUE), self.changes.len());
+        let (endpoints, charter) = (&endpoints[..], Some(charter.as_path()));
+        let was_interrupted = marker.exists();
+        let holder = Holder { folder, endpoints, charter, marker: Some(marker) };
         let is_reachable = self.take(&holder).await?;
-        let must_reload = self.changes.len() > before;
+        let must_reload = was_interrupted || self.changes.len() > before;
         if is_reachable && let Some((client, request)) = self.next_request(&holder)? {
             let signer = NoteSigner::new(holder.own()?.1.key_name(), key_file::load(&key)?);
             self.post(&holder, &client, &signer.signed(request)).await?;
@@ -74,6 +80,18 @@ impl Renewal<'_> {
             "`quorate apply` where the authority is, then `quorate up` here",
         )?;
         Ok(must_reload)
+    }
+
+    /// Notes that the daemon of `config` has reloaded after [`Self::host`], or does not run.
+    ///
+    /// # Errors
+    /// Its folder is not writable.
+    pub fn has_reloaded(&self, config: &Path) -> Result<(), Failure> {
+        let marker = config.with_file_name(RELOAD_DUE);
+        if self.is_dry_run || !marker.exists() {
+            return Ok(());
+        }
+        std::fs::remove_file(&marker).map_err(|why| Failure::file(&marker, why))
     }
 
     /// Renews the certificate of the operator of `context`. It needs no session, which an expired
@@ -89,8 +107,8 @@ impl Renewal<'_> {
     ) -> Result<(), Failure> {
         let folder = context.identity.as_deref().filter(|it| it.join(tls::CERTIFICATE).exists());
         let Some(folder) = folder else { return Ok(()) };
-        let holder =
-            Holder { folder, endpoints: &context.endpoints, charter: context.charter.as_deref() };
+        let (endpoints, charter) = (&context.endpoints[..], context.charter.as_deref());
+        let holder = Holder { folder, endpoints, charter, marker: None };
         let (der, identity, own) = holder.own()?;
         let authority = authority.filter(|it| tls::has_issued(&[it.certificate().clone()], &der));
         if let Some(authority) = authority.filter(|_| left(&own).is_zero()) {
@@ -120,6 +138,7 @@ impl Renewal<'_> {
         let newest = holder.newest(issued.iter().flatten())?;
         if let Some(certificate) = newest {
             if !self.is_dry_run {
+                holder.mark()?;
                 tls::install(holder.folder, &tls::certificate_pem(certificate), None)?;
             }
             self.changes.push(format!("install the new certificate of {}", short(&name)));
@@ -128,10 +147,12 @@ impl Renewal<'_> {
         if tls::parse_authorities(authorities)? == holder.roots()? {
             return Ok(issued.is_some());
         }
-        if !self.is_dry_run {
-            tls::trust(holder.folder, authorities)?;
-        } else if newest.is_none() {
+        if !self.is_dry_run || newest.is_none() {
             tls::check_trust(holder.folder, authorities)?;
+        }
+        if !self.is_dry_run {
+            holder.mark()?;
+            tls::trust(holder.folder, authorities)?;
         }
         self.changes.push(format!("let {} trust exactly the file's authorities", short(&name)));
         Ok(true)
@@ -206,6 +227,11 @@ impl Holder<'_> {
             Some((der, own.identity.clone()?, own))
         });
         found.ok_or_else(|| Failure::file(&path, "names no Quorate identity"))
+    }
+
+    fn mark(&self) -> Result<(), Failure> {
+        let Some(marker) = &self.marker else { return Ok(()) };
+        file::replace(marker, b"", file::Replace::DURABLE).map_err(|why| Failure::file(marker, why))
     }
 
     fn roots(&self) -> Result<Vec<CertificateDer<'static>>, Failure> {

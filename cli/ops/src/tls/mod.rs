@@ -10,7 +10,7 @@ pub mod members;
 mod pins;
 mod request;
 
-use std::fs::{self, Permissions};
+use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
@@ -21,6 +21,7 @@ use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Identity;
 pub use quorate_platform::tls::CertificateInfo;
 use quorate_platform::tls::{TlsError, certificates};
+use rustix::fs::{Mode, OFlags};
 use rustls::pki_types::CertificateDer;
 
 pub use self::authority::{authority, create_authority, issue};
@@ -98,8 +99,11 @@ fn installed(directory: &Path) -> Option<CertificateInfo> {
 /// Atomically replaces a public file, which a daemon of another user may have to read.
 fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let options = Replace::DURABLE.failpoints(Failpoint::FileToRename, Failpoint::FileRenamed);
+    // Root may write into a daemon's folder, whose owner could put a link there meanwhile.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     file::replace(path, text.as_bytes(), options)
-        .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o644)))
+        .and_then(|()| Ok(File::from(rustix::fs::open(path, flags, Mode::empty())?)))
+        .and_then(|written| written.set_permissions(Permissions::from_mode(0o644)))
         .map_err(|error| Failure::file(path, error))
 }
 
