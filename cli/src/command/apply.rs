@@ -107,7 +107,9 @@ impl View for AppliedView {
             paper.heading("Waiting");
             self.applied.waits_for.iter().for_each(|step| paper.line(format_args!("  {step}")));
         }
-        paper.steps("Next", &self.applied.next_steps);
+        if !self.applied.next_steps.is_empty() {
+            paper.steps("Next", &self.applied.next_steps);
+        }
     }
 }
 

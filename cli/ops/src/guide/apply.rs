@@ -16,7 +16,9 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
+use quorate_platform::wait::Wait;
 use quorate_platform::{file, pace};
+use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 use tokio::net::TcpStream;
 
@@ -36,6 +38,8 @@ use crate::signing::Signer;
 use crate::{files, tls};
 
 const POLL: Duration = Duration::from_secs(1);
+/// The time in which coordinators that have just started write the first charter into their log.
+const FOUNDED_WITHIN: Duration = Duration::from_secs(10);
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 
 /// The options of one run.
@@ -433,7 +437,15 @@ impl Apply<'_> {
 }
 
 async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing), Failure> {
-    let in_force = join::signed_charter(session, 0).await?;
+    let wait = Wait::at_most(pace::stretch(FOUNDED_WITHIN), POLL);
+    let in_force = loop {
+        match join::signed_charter(session, 0).await {
+            Err(failure) if failure.reason == ErrorCode::UnknownTarget.reason() => {
+                wait.again_or(failure).await?;
+            }
+            read => break read?,
+        }
+    };
     let standing = join::standing(session, &in_force).await?;
     Ok((in_force, standing))
 }

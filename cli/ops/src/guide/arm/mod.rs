@@ -75,8 +75,8 @@ pub async fn check_hosts(
     };
     Err(refused(format!("cannot arm {cluster}: these members' hosts are not armed: {names}")).help(
         format!(
-            "run `quorate system arm --config {AGENT_CONFIG}` as root on each of them, with its \
-             agent running, and then repeat this command"
+            "on each of them, run `sudo quorate up` with armed = true in the file, or `sudo quorate \
+             system arm --config {AGENT_CONFIG}`; then repeat this command"
         ),
     ))
 }
