@@ -70,6 +70,7 @@ If the keys are on different machines, add --share; or leave --key out, and get 
 
 /// Arguments of `charter show`.
 #[derive(Debug, Args)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct ShowArgs {
     /// Show the charter of this epoch [default: the current one]
     #[arg(long, value_name = "EPOCH", conflicts_with = "file")]

@@ -264,6 +264,7 @@ fn sign(
 pub(super) fn sign_file(path: &Path, args: &SignArgs, env: &Env) -> CommandResult {
     let mut plan = IncarnationPlan::read(path)?;
     if args.dry_run {
+        plan.attestation().iter().for_each(|line| env.printer.explain(line));
         return env.succeed(&PlanView::of(&plan));
     }
     if let Some(out) = &args.outlet.out {

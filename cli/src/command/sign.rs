@@ -28,15 +28,15 @@ Examples:
   quorate sign sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100
   quorate sign proposal.txt --key ana.pem --out ana.vote
 
-A charter, a recovery plan, an override, a resume, an act or a hosts' permit is signed in its file,
-offline too; `quorate submit` hands it in. An ID names a document that another operator has left with
-the coordinators, and the signature that completes it also submits it. The text of a proposal
-(`quorate proposal show ID --text`) and the request of a waiting gate are answered by a note, which is
-printed.
+A charter, a recovery plan, an override, a resume, an act or a hosts' permit is signed in its
+file, offline too; `quorate submit` hands it in. An ID names a document that another operator has
+left with the coordinators, and the signature that completes it also submits it. The text of a
+proposal (`quorate proposal show ID --text`) and the request of a waiting gate are answered by a
+note, which is printed.
 
-The guard file beside the key prevents two verdicts on one proposal, two recoveries of one log, and a
-permit that contradicts either, so always move it with the key. If the key's directory is read-only,
-set QUORATE_GUARD_DIR to a directory for the guard.")]
+The guard file beside the key prevents two verdicts on one proposal, two recoveries of one log,
+and a permit that contradicts either, so always move it with the key. If the key's directory is
+read-only, set QUORATE_GUARD_DIR to a directory for the guard.")]
 pub(crate) struct SignArgs {
     /// The document's file, or `-` for standard input; its ID; or the request that a gate has printed
     #[arg(value_name = "FILE|ID")]

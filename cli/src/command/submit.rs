@@ -27,8 +27,9 @@ Examples:
   quorate submit --config /etc/quorate/agent/agent.toml ana.permit ben.permit
 
 The coordinators take an amendment, votes, an override, a resume and an act. An amendment ends all
-open proposals. The others are taken on this host: a start permit by the waiting gate, a hosts' permit
-by the agent, and a recovery plan by the surviving coordinator, as in `quorate recover apply`.")]
+open proposals. The others are taken on this host: a start permit by the waiting gate, a hosts'
+permit by the agent, and a recovery plan by the surviving coordinator, as in `quorate recover
+apply`.")]
 pub(crate) struct SubmitArgs {
     /// Signed copies of one document [default: the start permit that operators have signed with --share]
     #[arg(value_name = "FILE", required_unless_present = "config")]
@@ -131,7 +132,7 @@ async fn order<D: Order>(
 
 /// Adds to a refusal who must still sign `file`, if anybody must.
 async fn name_missing<D: Document>(
-    refusal: Failure,
+    mut refusal: Failure,
     round: &Round<D>,
     file: &Source,
     env: &Env,
@@ -143,7 +144,7 @@ async fn name_missing<D: Document>(
     };
     let Some(missing) = missing.await else { return refusal };
     let sign = shell::quorate("sign").argument(file.path.display());
-    let help = format!("{}: `{sign}`", missing.progress());
-    let help = Vec::from_iter(refusal.help.iter().cloned().chain([help])).join("; ");
-    refusal.with("missing", missing.count).help(help)
+    // The general remedy for such a refusal is about something else.
+    refusal.remedy = None;
+    refusal.with("missing", missing.count).help(format!("{}: `{sign}`", missing.progress()))
 }

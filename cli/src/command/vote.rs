@@ -16,6 +16,7 @@ use super::sign::SignArgs;
 use crate::args::Submission;
 use crate::env::Env;
 use crate::exit::CommandResult;
+use crate::view::last;
 
 /// Subcommands of `vote`.
 #[derive(Debug, Subcommand)]
@@ -68,12 +69,15 @@ pub(super) fn sign(source: &Source, args: &SignArgs, env: &Env) -> CommandResult
     let proposal = source.parse::<Proposal>().map_err(|failure| failure.help(help))?.statement;
     let verdict = if args.reject { VoteChoice::Reject } else { VoteChoice::Approve };
     let Proposal { kind, target, cluster, .. } = &proposal;
+    let executors = proposal.executor.iter().map(|name| last(name.as_str()));
     let screen = Screen {
         facts: vec![
             ("vote", format!("{verdict} {kind} {target} in {cluster}")),
             ("proposal", proposal.id().to_string()),
             ("log", format!("{}, epoch {}", proposal.origin, proposal.epoch)),
             ("proposer", proposal.proposer.to_string()),
+            ("executors", Vec::from_iter(executors).join(", ")),
+            ("expires", env.printer.aside().time(proposal.expires.get())),
             (
                 "parameters",
                 Vec::from_iter(proposal.param.iter().map(ToString::to_string)).join("; "),

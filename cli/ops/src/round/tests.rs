@@ -44,7 +44,7 @@ fn an_amendment_is_complete_exactly_when_the_log_would_take_it() {
         let all = Vec::from_iter(names.iter().map(String::as_str).chain(["a"]));
         for subset in 0..1_u32 << all.len() {
             let mut round = Round::new(next.clone(), Some(&old));
-            for (_, name) in all.iter().enumerate().filter(|(at, _)| subset >> at & 1 == 1) {
+            for (_, name) in all.iter().enumerate().filter(|(at, _)| (subset >> at) & 1 == 1) {
                 drop(round.add(&by(name, &next)));
             }
             let is_taken = verify_amendment(&old, round.signed()).is_ok();

@@ -65,7 +65,9 @@ pub(in crate::command) async fn sign_file(
     let (next, previous) = (source.parse::<Charter>()?.statement, args.previous.as_deref());
     let playbooks = review::playbooks(&args.playbooks, &next)?;
     let whole = || Review::of_first(&next, &playbooks);
+    let attestation = settles(&next).then_some(ATTEST_ONE_WRITER);
     if args.dry_run {
+        attestation.iter().for_each(|line| env.printer.explain(line));
         let old = review::predecessor(&next, previous, env).await?;
         return env.succeed(&old.map_or_else(whole, |old| Review::of(&old, &next, &playbooks)));
     }
@@ -84,9 +86,7 @@ pub(in crate::command) async fn sign_file(
         whole().lines().iter().for_each(|line| env.printer.explain(format!("  {line}")));
         describe_parties(&next).iter().for_each(|line| env.printer.explain(line));
     }
-    if settles(&next) {
-        env.printer.explain(ATTEST_ONE_WRITER);
-    }
+    attestation.iter().for_each(|line| env.printer.explain(line));
     warn(&next, env);
     round::ask("charter", &args.signing.confirmation.confirm, env)?;
     round.sign([&signer])?;
