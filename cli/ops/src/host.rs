@@ -27,6 +27,7 @@ pub(crate) use self::folder::Folder;
 use self::folder::State;
 pub(crate) use self::settings::Update;
 use crate::background;
+pub use self::turn::await_turn;
 use crate::description::{self, DeploymentFile};
 use crate::failure::Failure;
 use crate::install::Machine;

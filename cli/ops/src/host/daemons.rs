@@ -121,7 +121,7 @@ impl Host<'_> {
     }
 
     async fn restart_in_turn(&self, folder: &Folder, update: &Update) -> Result<(), Failure> {
-        Box::pin(self.await_turn(folder)).await?;
+        Box::pin(folder.await_turn(self.say)).await?;
         let Err(failure) = Box::pin(self.restart(folder)).await else { return Ok(()) };
         update.undo(folder)?;
         Box::pin(self.restart(folder)).await?;
@@ -154,7 +154,7 @@ impl Host<'_> {
         }
         report.changes.push("stop the coordinator".to_owned());
         if !self.options.dry_run {
-            Box::pin(self.await_turn(folder)).await?;
+            Box::pin(folder.await_turn(self.say)).await?;
             self.stop_service(folder.role)?;
             daemon(folder).stop().await?;
         }

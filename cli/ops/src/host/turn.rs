@@ -11,11 +11,12 @@ use quorate_platform::pace;
 use quorate_platform::wait::Wait;
 use quorate_proto::names::last;
 
-use super::Host;
 use super::folder::{Config, Folder};
 use crate::background::{POLL, await_idle};
 use crate::clock;
 use crate::failure::{Failure, LocalReason};
+use crate::install::{Machine, Role};
+use crate::join::is_in_use;
 use crate::mailbox::gather;
 use crate::session::Session;
 
@@ -25,33 +26,42 @@ const SLOT_MS: u64 = 3_000;
 const OPEN_MS: u64 = 1_500;
 const SPARED_WITHIN: Duration = Duration::from_secs(60);
 
-impl Host<'_> {
-    pub(super) async fn await_turn(&self, folder: &Folder) -> Result<(), Failure> {
+/// Waits until the daemon of `role` that is installed on `machine` can be spared.
+///
+/// # Errors
+/// Its settings are wrong, or the quorum goes on needing it.
+pub async fn await_turn(machine: &Machine, role: Role, say: &dyn Fn(&str)) -> Result<(), Failure> {
+    let folder = Folder { role, path: machine.folder(role), state_directory: None };
+    Box::pin(folder.await_turn(say)).await
+}
+
+impl Folder {
+    pub(super) async fn await_turn(&self, say: &dyn Fn(&str)) -> Result<(), Failure> {
         // A daemon whose certificate nobody accepts has no part in anything.
-        let Ok(session) = folder.session() else { return Ok(()) };
-        match folder.load()? {
+        let Ok(session) = self.session() else { return Ok(()) };
+        match self.load()? {
             Config::Agent(config) => {
-                let is_running = || self.is_running(folder);
+                let is_running = || is_in_use(&self.path);
                 let agent = last(config.name.as_str());
-                Box::pin(await_idle(&session, agent, &is_running, self.say)).await;
+                Box::pin(await_idle(&session, agent, &is_running, say)).await;
                 Ok(())
             }
             Config::Coordinator(config) => {
-                let charter = match folder.charter_in_force().await {
+                let charter = match self.charter_in_force().await {
                     Some(charter) => charter,
-                    None => folder.charter()?,
+                    None => self.charter()?,
                 };
-                Box::pin(self.await_quorum(&session, &charter, config.id)).await
+                Box::pin(Self::await_quorum(&session, &charter, config.id, say)).await
             }
         }
     }
 
     /// Waits until the other coordinators are a quorum, unless they are none with this one either.
     async fn await_quorum(
-        &self,
         session: &Session,
         charter: &Charter,
         own: u64,
+        say: &dyn Fn(&str),
     ) -> Result<(), Failure> {
         let ids = Vec::from_iter(charter.node_ids());
         let threshold = usize::try_from(charter.threshold).unwrap_or(usize::MAX);
@@ -75,7 +85,7 @@ impl Host<'_> {
                 return Ok(());
             }
             if others < needed && !std::mem::replace(&mut has_said, true) {
-                (self.say)("waiting until the other coordinators are a quorum without this one");
+                say("waiting until the other coordinators are a quorum without this one");
             }
             let late = Failure::local(
                 LocalReason::WaitTimedOut,

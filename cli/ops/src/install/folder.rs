@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use quorate_attest::watch::HostMode;
+use quorate_member::host::is_locked;
 use quorate_platform::file;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
@@ -44,6 +45,12 @@ pub(super) struct Folder {
 fn in_use(path: &Path) -> Failure {
     let why = format!("{} exists and may hold a store or journal in use", path.display());
     Failure::local(LocalReason::BadArgument, why).help("move it away if this host starts anew")
+}
+
+/// Returns whether a daemon has locked a file of `store`.
+fn is_open(store: &Dir) -> bool {
+    let mut names = store.names().into_iter().flatten();
+    names.any(|name| store.kind(&name).is_some_and(|it| it.is_file()) && is_locked(&store.at(name)))
 }
 
 impl Folder {
@@ -167,7 +174,9 @@ impl Folder {
         items.sort_by_key(|(path, _)| **path == Path::new(&self.settings()));
         for (path, Item { bytes, mode }) in items {
             work.outcome.restart = true;
-            if work.change("write", self.path.join(path).display()) {
+            // A new folder is one change.
+            let shown = if self.installed.is_some() { &self.path.join(path) } else { &self.path };
+            if work.change("write", shown.display()) {
                 let written = Dir::create(&self.path, 0o700).and_then(|folder| match bytes {
                     Some(bytes) => folder.put(path, bytes, *mode),
                     None => folder.child(split(path).0)?.make(split(path).1, *mode).map(drop),
@@ -205,9 +214,13 @@ impl Folder {
                 ));
             }
             if !is_there {
+                let from = from.map(|from| from.child(name)).transpose()?;
+                if from.as_ref().is_some_and(is_open) {
+                    return Err(io::Error::other("a daemon runs on its source; stop that first"));
+                }
                 existing(fs::remove_dir_all(state.at(&new)))?;
                 let copy = state.make(new.as_ref(), 0o700)?;
-                from.map_or(Ok(()), |from| from.child(name)?.copy_to(&copy))?;
+                from.map_or(Ok(()), |from| from.copy_to(&copy))?;
                 state.sync()?;
             }
             existing(fs::remove_file(&moved))?;

@@ -147,7 +147,7 @@ fn all_clusters(top: &Dir) -> Vec<PathBuf> {
         let names = top.child(&path).and_then(|it| it.names()).unwrap_or_default();
         Vec::from_iter(names.into_iter().map(|name| path.join(name)))
     };
-    let all = below(".".into()).into_iter().flat_map(below);
+    let all = below(PathBuf::new()).into_iter().flat_map(below);
     all.filter(|cluster| top.entry(&cluster.join(OPTIONS)).is_ok()).collect()
 }
 

@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
+use quorate_ops::host;
 use quorate_ops::install::{self, Change, Machine, Role, Run};
 use serde::Serialize;
 
-use crate::env::Env;
+use crate::env::{Env, runtime};
 use crate::exit::CommandResult;
 use crate::output::{Paper, Tone, View};
 
@@ -28,7 +29,9 @@ impl View for FolderView {
             (true, false) => paper.toned(Tone::Good, "✔ installed"),
             (true, true) => paper.line("This was a dry run, so nothing has changed."),
         }
-        paper.steps("Next", &self.next_steps);
+        if !self.next_steps.is_empty() {
+            paper.steps("Next", &self.next_steps);
+        }
     }
 }
 
@@ -46,6 +49,10 @@ pub(super) fn run(
     if outcome.restart && was_active {
         outcome.changes.push(Change { verb: "restart", what: format!("{unit}.service") });
         if !dry_run {
+            let say = |words: &str| env.printer.explain(words);
+            let by_hand = format!("the files are installed; later, run `systemctl restart {unit}`");
+            let turn = runtime()?.block_on(Box::pin(host::await_turn(&machine, role, &say)));
+            turn.map_err(|failure| failure.help(by_hand))?;
             machine.restart(role)?;
         }
     }
