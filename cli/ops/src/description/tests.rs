@@ -176,6 +176,13 @@ fn an_operators_key_is_added_and_replaced_without_touching_other_text() {
 }
 
 #[test]
+fn the_manuals_example_is_valid() {
+    let page = include_str!("../../../../docs/reference/deployment-file.md");
+    let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());
+    assert_eq!(parse(example.unwrap()).unwrap().coordinators().len(), 3);
+}
+
+#[test]
 fn deep_nesting_is_refused() {
     let deep = format!("{REAL}a = {}{}", "{ a = ".repeat(5_000), "}".repeat(5_000));
     assert!(parse(&deep).unwrap_err().to_string().contains("line 31"));

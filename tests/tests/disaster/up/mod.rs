@@ -24,6 +24,11 @@ fn a_new_host_takes_only_its_own_operators_grant_and_survives_any_interruption()
 }
 
 #[test]
+fn two_operators_found_what_a_third_has_described() {
+    run("founding");
+}
+
+#[test]
 fn each_edit_of_the_file_becomes_one_amendment() {
     run("amendments");
 }
