@@ -11,6 +11,7 @@ import time
 import traceback
 from pathlib import Path
 
+import fleet
 from stages import ADMIN, MEMBERS, STAGES, Adoption, describe_failure
 
 HERE = Path(__file__).parent
@@ -24,11 +25,12 @@ def parse() -> argparse.Namespace:
     parser.add_argument(
         "--programs", type=Path, default=HERE / "../../target/programs", help="what .ci/nightly has installed"
     )
-    parser.add_argument("--until", choices=STAGES, default=STAGES[-1], help="the last stage")
+    parser.add_argument("--ansible", type=Path, help="the absolute path of `ansible-playbook`, to test the role")
+    parser.add_argument("--until", choices=STAGES + fleet.STAGES, help="the last stage")
     parser.add_argument(
         "--hold", action="store_true", help="after a failure, keep the hosts running and offer to resume"
     )
-    parser.add_argument("--resume", choices=STAGES[1:], help=argparse.SUPPRESS)
+    parser.add_argument("--resume", choices=STAGES[1:] + fleet.STAGES[1:], help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
@@ -49,10 +51,12 @@ def main() -> None:
         os.chdir(work)
         os.mkfifo("resume")
         print(f"The hosts are in {work}. Their service manager is a FAKE of systemd.")
-    adoption = Adoption(importlib.import_module(f"recipes.{options.system}").System(MEMBERS, ADMIN))
+    system = importlib.import_module(f"recipes.{options.system}").System(MEMBERS, ADMIN)
+    adoption = fleet.Fleet(system, options.ansible) if options.ansible else Adoption(system)
+    stages = fleet.STAGES if options.ansible else STAGES
     if options.resume:
         adoption.client.thread.start()
-    for stage in STAGES[STAGES.index(options.resume or STAGES[0]) : STAGES.index(options.until) + 1]:
+    for stage in stages[stages.index(options.resume or stages[0]) : stages.index(options.until or stages[-1]) + 1]:
         print(f"=== {time.strftime('%T')} {stage}")
         try:
             getattr(adoption, stage)()

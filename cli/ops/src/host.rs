@@ -15,7 +15,7 @@ mod turn;
 
 use std::fs::{self, File};
 use std::net::{TcpListener, ToSocketAddrs as _};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_attest::id::Digest;
 use quorate_attest::watch::HostMode;
