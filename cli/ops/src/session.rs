@@ -343,14 +343,6 @@ impl Session {
         }
     }
 
-    /// Returns the caller's TLS identity, which accepts the same authorities as the client.
-    pub(crate) fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
-        match &self.authorities {
-            Some(authorities) => Ok(Some(authorities.material.clone())),
-            None => self.context.material(),
-        }
-    }
-
     /// Fetches the current charter from a coordinator, unverified. Anything built from it is
     /// checked by its recipients against their own pinned charter.
     ///

@@ -6,7 +6,7 @@
 //! * Each run does what is still missing, so it can be interrupted and repeated, in any order.
 
 mod certificates;
-mod signing;
+pub(super) mod signing;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

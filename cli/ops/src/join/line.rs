@@ -24,11 +24,6 @@ impl RequestLine {
     pub(crate) fn new(note: Vec<u8>, ticket: Digest) -> Result<Self, String> {
         Ok(Self { request: Request::verified(&note)?, ticket, note })
     }
-
-    /// Returns the member whose agent it asks for, or else an empty name.
-    pub(crate) fn member(&self) -> &str {
-        self.request.agent().map_or("", |role| role.member.member.as_str())
-    }
 }
 
 impl FromStr for RequestLine {

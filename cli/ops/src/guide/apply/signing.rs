@@ -281,7 +281,7 @@ fn names(delivery: &Delivery<'_>) -> Vec<String> {
 }
 
 /// Says how the text that `other` signers have passed on differs from the caller's `own`.
-fn differing(other: &Round<Charter>, own: &Charter) -> String {
+pub(in crate::guide) fn differing(other: &Round<Charter>, own: &Charter) -> String {
     let changes = Review::of(own, other.text(), &[]).changes;
     let describe = |it: &Change| {
         let [own, theirs] =
@@ -299,7 +299,7 @@ fn differing(other: &Round<Charter>, own: &Charter) -> String {
 }
 
 /// Refuses to add a coordinator for which nobody has issued a certificate. It would count, and not run.
-async fn check_certifiable(delivery: &Delivery<'_>, new: &[&Applicant]) -> Result<(), Failure> {
+pub(in crate::guide) async fn check_certifiable(delivery: &Delivery<'_>, new: &[&Applicant]) -> Result<(), Failure> {
     let has_parties = delivery.charter.statement.has_parties();
     // A party answers for its own hosts, and has signed. A file has no room for certificates.
     if delivery.authority.is_some() || delivery.own_ca || delivery.folder.is_some() || has_parties {

@@ -18,6 +18,7 @@ use super::{Guide, names};
 use crate::description::{DeploymentFile, Host};
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
+use crate::guide::apply::signing::{check_certifiable, differing};
 use crate::guide::confirm::{Danger, Question, unconfirmed};
 use crate::guide::console::Aside;
 use crate::guide::report::{Next, Place};
@@ -199,7 +200,10 @@ impl Guide<'_> {
         let draft = membership::admit(delivery.file, standing, &applicants)?;
         let (mut round, mailboxes) =
             (Round::new(draft.charter, Some(old)), Mailboxes::find(self.session).await);
-        round.fetch(&mailboxes).await?;
+        let mut posted = Round::<Charter>::find(&mailboxes, AMENDMENTS, Some(old)).await?;
+        if let Some(same) = posted.iter().find(|it| it.text() == round.text()) {
+            round.add(same.signed())?;
+        }
         if round.signers().is_empty() && !self.can_certify() {
             return self.await_issuer("requested").await;
         }
@@ -218,17 +222,15 @@ impl Guide<'_> {
             self.reporter.restart();
         }
         if round.is_complete() {
+            let complete = Delivery { charter: round.signed(), ..*delivery };
+            Box::pin(check_certifiable(&complete, &hosts(new))).await?;
             // Each signer's run submits it, in case the last one is interrupted.
             round.submit(self.session).await?;
             return Ok(Turn::Again);
         }
         let mut summary = "The amendment for the new hosts needs another signature.".to_owned();
-        let rivals = Round::<Charter>::find(&mailboxes, AMENDMENTS, Some(old)).await?;
-        let mut others = Vec::from_iter(rivals.iter().flat_map(Round::signers));
-        others.retain(|name| !round.signers().contains(name));
-        summary.extend(others.first().map(|name| {
-            format!(" {name} has signed another one, so check that you have the same quorate.toml.")
-        }));
+        posted.retain(|other| other.signers().iter().any(|it| !round.signers().contains(it)));
+        summary.extend(posted.iter().map(|other| format!("\n{}", differing(other, round.text()))));
         let (count, candidates) =
             round.missing().map(|it| (it.count, it.candidates)).unwrap_or_default();
         let why =
