@@ -2,11 +2,11 @@
 //!
 //! The grant is stored before it is used, and deleted last, so an interrupted run needs no operator.
 
+use std::fs;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::shell;
@@ -277,15 +277,12 @@ impl Host<'_> {
             ));
             return self.remove_unit(report);
         }
-        let program = env::current_exe().map_err(|why| Failure::file(&path, why))?;
-        let [program, source] = [program, source].map(|word| {
-            format!("{:?}", word.to_string_lossy()).replace('%', "%%").replace('$', "$$")
-        });
+        let source = source.to_string_lossy().replace('%', "%%").replace('$', "$$");
         let text = format!(
             "# `quorate up` removes this unit once the operators have admitted this host.\n\
              [Unit]\nDescription=Quorate: wait until this host is admitted\n\
              Wants=network-online.target\nAfter=network-online.target\nStartLimitIntervalSec=0\n\n\
-             [Service]\nExecStart={program} up {source} --host {} --wait\n\
+             [Service]\nExecStart=/usr/bin/quorate up {source:?} --host {} --wait\n\
              Restart=on-failure\nRestartSec=10s\n\n[Install]\nWantedBy=multi-user.target\n",
             self.own.name
         );
