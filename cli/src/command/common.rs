@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, Args, Command};
 
-use crate::args::{Confirmation, Expect, Mutation};
+use crate::args::{Confirmation, Expect, Mutation, Wait};
 
 const COMMON: &str = "Common options";
 const SCRIPTS: &str = "For scripts";
@@ -22,7 +22,7 @@ pub(super) fn options() -> Command {
         valued("cluster", "NAME", "The guarded cluster; optional if there is only one"),
         valued("key", "FILE", "The key to sign with [default: key.pem of the identity]"),
     ]);
-    let options = Confirmation::augment_args(options);
+    let options = Wait::augment_args(Confirmation::augment_args(options));
     Expect::augment_args(Mutation::augment_args(options)).mut_args(|option| {
         let name = option.get_id().as_str();
         let is_for_scripts = name == "request_id" || name.starts_with("expect_");
