@@ -3,7 +3,7 @@
 
 # Runs the how-to's commands for the new operator $1. The remaining arguments are the others' further keys.
 enrol() {
-    follow "$PAGE" 'Add an operator' "s/^quorate apply --as dana/apply_as $1/" "s|^quorate apply\$|quorate apply $TOML ${*:2} --confirm=$NETWORK|"
+    follow "$PAGE" 'Add an operator' "s/^quorate apply --as dana/apply_as $1 --no-wait/" "s|^quorate apply\$|quorate apply $TOML ${*:2} --confirm=$NETWORK|"
 }
 epoch_is() { says "epoch $1 " quorate charter show --text; }
 
