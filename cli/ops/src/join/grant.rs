@@ -179,9 +179,7 @@ impl<'a> Issuer<'a> {
             Failure::unverified(format!(
                 "the charter of epoch {epoch} does not list the requested {role} key"
             ))
-            .help(
-                "have the request approved first: `quorate join approve`, or `quorate join draft`",
-            )
+            .help("run `quorate apply` first")
         })?;
         let identity = Identity::new(charter.origin.network.clone(), role, id_of(key))
             .map_err(|error| Failure::usage(chain(&error)))?;

@@ -17,7 +17,7 @@ quorate apply "$TOML" --out round/next.charter --key prod/operators/chen/key.pem
 [ ! -e round/n3.grant ]
 holds '.epoch == 2 and .granted == ["n3"]' apply "$TOML" --out round/next.charter
 
-sed 's/127.0.0.1/127.6.6.6/' round/n3.grant > changed
+jq '.grant.coordinators."1"[0] = "127.6.6.6:1"' round/n3.grant > changed
 refused 'no operator has signed it as it is' up_into n3 host3 --grant changed
 jq .grant round/n3.grant > unsigned
 refused 'it is not signed' up_into n3 host3 --grant unsigned

@@ -53,6 +53,14 @@ impl Editor<'_> {
                     "no later recovery stops {member} or asks about it. Make sure that its system \
                      has removed it, and stop it and its agent for good"
                 ));
+                // A party may leave, or be expelled, while its member runs on.
+                if self.old.has_parties() {
+                    self.warnings.push(format!(
+                        "{member} leaves the charter, but not {cluster} itself: it keeps its place \
+                         and its vote there until that system's own procedure removes it. Quorate no \
+                         longer watches it, and counts only the remaining members"
+                    ));
+                }
             }
             Removal::Cluster(cluster) => {
                 for line in self.old.members(cluster) {
