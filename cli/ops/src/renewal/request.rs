@@ -88,3 +88,21 @@ impl Statement for StandingRequest {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_request_verifies_only_as_it_was_signed() {
+        let note = include_str!("../../../../tests/fixtures/certificate-request-1/request");
+        let key = include_str!("../../../../tests/fixtures/certificate-request-1/coordinator.vkey");
+        let key: VerifierKey = key.trim().parse().unwrap();
+        let standing = StandingRequest::verified(note.as_bytes(), &key).unwrap();
+        assert!(tls::parse_request(&standing.request).unwrap().has_key_of(&standing.certificate));
+        assert_eq!((short(key.name()), standing.trusted.len()), ("coordinator/1", 1));
+
+        let changed = note.replace(&standing.trusted[0].to_string(), &Digest::of(b"").to_string());
+        assert_eq!(StandingRequest::verified(changed.as_bytes(), &key), None);
+    }
+}

@@ -42,3 +42,13 @@ fn an_exported_file_has_no_difference_to_its_charter() {
 fn a_folder_of_init_is_adopted_with_its_owners_settings() {
     run("adoption");
 }
+
+#[test]
+fn certificates_and_their_authority_are_renewed_without_a_restart() {
+    run("certificates");
+}
+
+#[test]
+fn each_party_renews_only_its_own_certificates() {
+    run("party-certificates");
+}
