@@ -120,9 +120,6 @@ impl Context {
         if let Some(learned) = &context.learned {
             context.removed = learned.extend(&mut context.endpoints);
         }
-        if context.endpoints.is_empty() && options.only_reads {
-            context = Self::of_agent(Path::new(files::AGENT_CONFIG))?.unwrap_or(context);
-        }
         if let Some(identity) = &options.identity {
             context.identity = Some(identity.clone());
         }
@@ -274,7 +271,13 @@ impl Session {
     /// # Errors
     /// No coordinators are configured, or the identity is unusable.
     pub fn open(options: &Options) -> Result<Self, Failure> {
-        let context = Context::of(options)?;
+        let mut context = Context::of(options)?;
+        if context.endpoints.is_empty()
+            && options.only_reads
+            && let Some(agent) = Context::of_agent(Path::new(files::AGENT_CONFIG))?
+        {
+            context = Context { identity: context.identity.or(agent.identity), ..agent };
+        }
         if context.endpoints.is_empty() {
             let here = std::env::current_dir().unwrap_or_default();
             let help = match here.ancestors().find(|it| it.join(LOCAL_FILE).exists()) {
