@@ -155,7 +155,10 @@ impl Update {
             let present = present.map_err(|why| Failure::file(&folder.path.join(name), why))?;
             let present = present.map(|it| String::from_utf8_lossy(&it).into_owned());
             let text = record.files.get(name).map(|new| merge.text(name, present.as_deref(), new));
-            if text != present {
+            // An empty file only stands for its directory, and is no reason for a restart.
+            let is_needless = text.as_deref() == Some("")
+                && name.rsplit_once('/').is_some_and(|(above, _)| folder.path.join(above).is_dir());
+            if text != present && !is_needless {
                 edits.push((name.clone(), present, text));
             }
         }

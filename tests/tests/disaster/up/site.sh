@@ -7,6 +7,7 @@ stop_all() {
     local status=$? log
     set +x
     for log in */*.log; do
+        [ -e "$log" ] || continue
         [ "$status" = 0 ] || tail -v -n 15 "$log" >&2
         quorate down "${log%/*}" > /dev/null || true
     done
