@@ -24,8 +24,8 @@ use toml::Table;
 
 pub use self::cluster::Guarded;
 use self::lines::Lines;
-pub(crate) use self::render::{FIXED, single};
-pub use self::render::{Files, Surroundings, client_config, own_settings};
+pub(crate) use self::render::{FIXED, own_settings, single};
+pub use self::render::{Files, Surroundings, client_config};
 pub use self::write::{Place, Sketch};
 use crate::deployment::{self, Addresses, HostPort};
 use crate::failure::Failure;

@@ -333,7 +333,7 @@ fn distribute(mut layer: Table, main: &mut Table, included: &mut Table) {
 }
 
 /// Merges tables key by key. Any other value, a list included, is replaced whole.
-pub(crate) fn merge(into: &mut Table, from: Table) {
+fn merge(into: &mut Table, from: Table) {
     for (key, value) in from {
         match (into.get_mut(&key), value) {
             (Some(Value::Table(old)), Value::Table(new)) => merge(old, new),
@@ -347,7 +347,7 @@ pub(crate) fn single(key: &str, value: impl Into<Value>) -> Table {
 }
 
 /// Returns the values of `existing` that `rendered` lacks, or in which it differs.
-pub fn own_settings(existing: &Table, rendered: &Table) -> Table {
+pub(crate) fn own_settings(existing: &Table, rendered: &Table) -> Table {
     let own = |(key, value): (&String, &Value)| {
         let value = match (value, rendered.get(key)) {
             (_, Some(same)) if same == value => return None,

@@ -6,9 +6,9 @@
 //! * Each run does what is still missing, so it can be interrupted and repeated, in any order.
 
 mod certificates;
+mod entry;
 pub(super) mod signing;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,22 +20,19 @@ use quorate_platform::wait::Wait;
 use quorate_platform::{file, pace};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
-use tokio::net::TcpStream;
 
 use super::confirm::Confirm;
 use super::console::Console;
 use crate::amendment::Change;
-use crate::deployment::{Addresses, HostPort};
 use crate::description::DeploymentFile;
-use crate::door::Doors;
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
-use crate::join::{self, Newcomer, Standing};
+use crate::join::{self, Standing};
 use crate::membership::{self, Applicant, Delivered, Delivery, Difference, Seat};
 use crate::round::Round;
 use crate::session::{Context, Options, Session};
 use crate::signing::Signer;
-use crate::{files, tls};
+use crate::tls;
 
 const POLL: Duration = Duration::from_secs(1);
 /// The time in which coordinators that have just started write the first charter into their log.
@@ -192,69 +189,6 @@ impl Apply<'_> {
         self.out.map(file::parent)
     }
 
-    /// Takes an operator without a certificate as far as possible: to a key, through the founding, or to
-    /// a grant. Returns whether the charter is still to be compared with the file.
-    async fn enter(
-        &self,
-        file: &mut DeploymentFile,
-        seat: &Seat,
-        applied: &mut Applied,
-    ) -> Result<bool, Failure> {
-        let (name, has_key) = (&seat.name, seat.table(file)?.key.is_some());
-        let mut newcomer = None;
-        if !self.dry_run {
-            let (own, changed) = seat.introduce(file, self.ssh_key, self.authority)?;
-            (newcomer, applied.changed) = (Some(own), changed);
-        }
-        if applied.changed || !has_key {
-            applied.changed = true;
-            applied.waits_for.push(format!(
-                "share {}, which gets the key of {name}",
-                file.path.display()
-            ));
-            applied.next_steps.push(
-                "quorate apply  # once all have this file, and the new hosts wait".to_owned(),
-            );
-            return Ok(false);
-        }
-        let file = &*file;
-        let (all, doors) =
-            membership::applicants(file, file.hosts.iter(), None, self.fingerprints).await?;
-        let entry = Entry { apply: self, file, seat, newcomer };
-        if entry.take_grant(&doors, &[], applied).await? {
-            return Ok(true);
-        }
-        if !is_running(file, &doors).await {
-            match membership::difference(file, None, &all)? {
-                Difference::Draft(draft) => {
-                    applied.warnings.extend(draft.warnings);
-                    return Box::pin(entry.found(draft.charter, &all, doors, applied))
-                        .await
-                        .map(|()| false);
-                }
-                Difference::Incomplete(missing) => applied.lacks(&missing),
-                Difference::None(_) => {}
-            }
-            return Ok(false);
-        }
-        let fingerprint =
-            seat.table(file)?.request.as_ref().map(|it| it.request.fingerprint().to_string());
-        let awaited = format!(
-            "the other operators admit {name} with `quorate apply`. If the charter has listed \
-             {name} for long, the one with ca.key adds --fingerprint {}",
-            fingerprint.unwrap_or_default()
-        );
-        if !self.wait || self.dry_run {
-            applied.waits_for.push(awaited);
-            return Ok(false);
-        }
-        self.console.explain(&format!("Waiting until {awaited}."));
-        while !entry.take_grant(&doors, &[], applied).await? {
-            tokio::time::sleep(POLL).await;
-        }
-        Ok(true)
-    }
-
     /// Compares the file with the charter in force, and does this operator's part.
     async fn amend(
         &self,
@@ -282,7 +216,7 @@ impl Apply<'_> {
         let hosts = Vec::from_iter(&file.hosts);
         let doors = membership::knock(file, &hosts).await;
         let may_be_founding = is_new || !doors.is_empty();
-        let read = if may_be_founding && !is_running(file, &doors).await {
+        let read = if may_be_founding && !entry::is_running(file, &doors).await {
             // The context may reach the coordinators at other addresses, so ask, but briefly.
             let mut brief = options.clone();
             brief.timeout = brief.timeout.min(pace::extend(CONNECT_WITHIN));
@@ -394,46 +328,6 @@ impl Apply<'_> {
         applied.has_delivered(&delivered);
         Ok(())
     }
-
-    /// Serves the hosts of the first charter that still wait, while too few coordinators run. Fails with
-    /// `silence` if there is none.
-    async fn resume_founding(
-        &self,
-        file: &DeploymentFile,
-        session: &Session,
-        (signers, authority): (&[Signer], Option<&Path>),
-        silence: Failure,
-        applied: &mut Applied,
-    ) -> Result<(), Failure> {
-        let Some(pinned) = &session.context.charter else { return Err(silence) };
-        let first = Signed::<Charter>::parse(&files::read_note(pinned)?).ok();
-        let Some(first) = first.filter(|it| it.statement.previous.is_none()) else {
-            return Err(silence);
-        };
-        let (all, doors) =
-            membership::applicants(file, file.hosts.iter(), None, self.fingerprints).await?;
-        let waiting =
-            all.iter().filter(|it| it.door.is_some() && it.request.is_listed_in(&first.statement));
-        if waiting.count() == 0 && self.out.is_none() && !applied.changed {
-            return Err(silence);
-        }
-        let delivery = Delivery {
-            file,
-            charter: &first,
-            coordinators: &BTreeMap::new(),
-            session: None,
-            doors: &doors,
-            signers,
-            authority,
-            own_ca: self.own_ca,
-            folder: self.folder(),
-        };
-        applied.note(&first.statement);
-        applied
-            .waits_for
-            .push("no coordinator answers yet; run `sudo quorate up` on each host".to_owned());
-        Box::pin(self.hand_out(&delivery, &all, applied)).await
-    }
 }
 
 async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing), Failure> {
@@ -448,126 +342,4 @@ async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing),
     };
     let standing = join::standing(session, &in_force).await?;
     Ok((in_force, standing))
-}
-
-/// Returns whether something other than one of the `doors` listens where the file has a coordinator.
-async fn is_running(file: &DeploymentFile, doors: &Doors) -> bool {
-    for own in file.coordinators() {
-        let is_door = doors.requests().iter().any(|(at, _)| at.to_string() == own.client());
-        let connect = TcpStream::connect((own.host.as_str(), own.client_port));
-        let limit = pace::extend(CONNECT_WITHIN);
-        if !is_door && matches!(tokio::time::timeout(limit, connect).await, Ok(Ok(_))) {
-            return true;
-        }
-    }
-    false
-}
-
-/// An operator who has a key and no certificate yet.
-struct Entry<'a> {
-    apply: &'a Apply<'a>,
-    file: &'a DeploymentFile,
-    seat: &'a Seat,
-    /// `None` in a dry run.
-    newcomer: Option<Newcomer>,
-}
-
-impl Entry<'_> {
-    /// Looks once for the operator's grant: among those `at_hand`, in a file, at the doors and at the
-    /// coordinators. Returns whether the folder is complete.
-    async fn take_grant(
-        &self,
-        doors: &Doors,
-        at_hand: &[(MemberId, Vec<u8>)],
-        applied: &mut Applied,
-    ) -> Result<bool, Failure> {
-        let (Self { file, seat, .. }, Some(newcomer)) = (self, &self.newcomer) else {
-            return Ok(false);
-        };
-        let trust = file.trust(seat.table(file)?.party.as_ref());
-        let path = self
-            .apply
-            .folder()
-            .map(|folder| membership::grant_file(file, folder, &seat.name, true));
-        let mut found = Vec::from_iter(path.and_then(|path| files::read_bytes(&path).ok()));
-        found.extend(
-            at_hand.iter().filter(|(name, _)| *name == seat.name).map(|(_, it)| it.clone()),
-        );
-        let mut admission = found.iter().find_map(|bytes| newcomer.verify(bytes, &trust).ok());
-        if admission.is_none() {
-            let client = |it: Addresses| HostPort { host: it.host, port: it.client_port };
-            let coordinators = Vec::from_iter(file.coordinators().into_iter().map(client));
-            admission = Box::pin(newcomer.fetch(&trust, doors, &coordinators)).await?;
-        }
-        let Some(admission) = admission else { return Ok(false) };
-        let context = seat.accept(newcomer, &admission)?;
-        let status =
-            context.iter().fold(shell::quorate("status"), |it, name| it.option("--context", name));
-        applied.next_steps.push(status.to_string());
-        applied.changed = true;
-        Ok(true)
-    }
-
-    /// Signs the first charter, and hands out the grants once it is complete.
-    async fn found(
-        &self,
-        charter: Charter,
-        all: &[Applicant],
-        mut doors: Doors,
-        applied: &mut Applied,
-    ) -> Result<(), Failure> {
-        let (apply, file) = (self.apply, self.file);
-        if doors.is_empty() && apply.out.is_none() && !apply.dry_run {
-            return Err(Failure::config("no host waits at its door, and no coordinator runs")
-                .help(
-                    "run `sudo quorate up` on each host; or pass the signatures on with --out FILE",
-                ));
-        }
-        let own = [self.seat.key()];
-        let keys = if apply.keys.is_empty() { &own[..] } else { apply.keys };
-        let signers = keys.iter().map(|key| Signer::open(key)).collect::<Result<Vec<_>, _>>()?;
-        let (new, coordinators) = (Vec::from_iter(all), BTreeMap::new());
-        let authority = apply.authority.map_or_else(|| self.seat.authority(), Path::to_owned);
-        let (mut round, mut is_signed) = (Round::new(charter, None), false);
-        loop {
-            let signed = round.signed().clone();
-            let delivery = Delivery {
-                file,
-                charter: &signed,
-                coordinators: &coordinators,
-                session: None,
-                doors: &doors,
-                signers: &signers,
-                authority: Some(&authority),
-                own_ca: apply.own_ca,
-                folder: apply.folder(),
-            };
-            if is_signed {
-                // The doors close once the hosts are admitted.
-                drop(Box::pin(apply.pass_on(&mut round, &delivery, &new)).await);
-            } else if !Box::pin(apply.sign(&mut round, &delivery, &new, applied)).await? {
-                return Ok(());
-            }
-            applied.signers = round.signers();
-            if round.is_complete() {
-                let delivery = Delivery { charter: round.signed(), ..signing::with_key(&delivery) };
-                let delivered = Box::pin(delivery.deliver(&new)).await?;
-                applied.changed |= !delivered.granted.is_empty();
-                applied.has_delivered(&delivered);
-                applied.next_steps.push(
-                    "# On a host where it has returned, run `sudo quorate up` again.".to_owned(),
-                );
-                return self.take_grant(&doors, &delivered.granted, applied).await.map(drop);
-            }
-            if !apply.waits_for_signers(&round, !is_signed, applied) {
-                return Ok(());
-            }
-            is_signed = true;
-            tokio::time::sleep(POLL).await;
-            doors = membership::knock(file, &Vec::from_iter(&file.hosts)).await;
-            if self.take_grant(&doors, &[], applied).await? {
-                return Ok(());
-            }
-        }
-    }
 }

@@ -283,7 +283,7 @@ impl Editor<'_> {
     fn add(&mut self, requests: &[Request], describe: Describe<'_>) -> Result<(), Failure> {
         let mut agents = BTreeMap::<ClusterId, Vec<_>>::new();
         for agent in requests.iter().filter_map(|request| request.agent.as_ref()) {
-            agents.entry(agent.0.member.cluster_in(self.old)?).or_default().push(agent);
+            agents.entry(agent.0.member.cluster()?).or_default().push(agent);
         }
         for (cluster, agents) in &agents {
             self.add_agents(cluster, agents, describe)?;
@@ -323,7 +323,7 @@ impl Editor<'_> {
             }
             return Ok(());
         };
-        let (cluster, member) = (beside.cluster_in(&self.charter)?, &beside.member);
+        let (cluster, member) = (beside.cluster()?, &beside.member);
         if self.charter.member(&cluster, member).is_none() {
             return Err(Failure::usage(format!(
                 "the charter has no member {beside}"

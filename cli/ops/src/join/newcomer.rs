@@ -145,7 +145,7 @@ impl Newcomer {
 impl Admission {
     /// Returns whether it has a certificate for each role.
     pub fn is_certified(&self) -> bool {
-        self.grant.roles.iter().all(|part| part.certificate.is_some())
+        self.grant.is_certified()
     }
 }
 

@@ -4,7 +4,6 @@ use std::fmt;
 use std::str::FromStr;
 
 use base64ct::{Base64, Encoding as _};
-use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, Domain, JournalInstance, MemberId, NetworkName};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::note::SignatureLine;
@@ -24,27 +23,16 @@ const AUTHORITY_LINES_MAX: usize = 64;
 /// A member, as `MEMBER` or `CLUSTER/MEMBER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberName {
-    /// Its cluster, unless the charter leaves no doubt.
+    /// Its cluster, unless its name leaves no doubt.
     pub cluster: Option<ClusterId>,
     /// Its name.
     pub member: MemberId,
 }
 
 impl MemberName {
-    /// Returns the named cluster, or else the only one with this member, or else the only one.
-    pub(super) fn cluster_in(&self, charter: &Charter) -> Result<ClusterId, Failure> {
-        if let Some(cluster) = &self.cluster {
-            return Ok(cluster.clone());
-        }
-        let lines = charter.member.iter().filter(|line| line.member == self.member);
-        match (lines.collect::<Vec<_>>().as_slice(), charter.cluster.as_slice()) {
-            ([only], _) => Ok(only.cluster.clone()),
-            (_, [only]) => Ok(only.name.clone()),
-            (_, _) => Err(Failure::usage(format!(
-                "the charter has several clusters, and {self} could belong to more than one"
-            ))
-            .help(format!("make the request again with CLUSTER/{self}"))),
-        }
+    /// Returns its cluster. The file names it, even where a request does not.
+    pub(super) fn cluster(&self) -> Result<ClusterId, Failure> {
+        self.cluster.clone().ok_or_else(|| Failure::usage(format!("{self} names no cluster")))
     }
 }
 

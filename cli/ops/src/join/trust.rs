@@ -7,9 +7,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Domain, NetworkName};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::note::KeyRing;
-use quorate_attest::shell;
 use quorate_attest::signed::Signed;
-use quorate_proto::names::last;
 
 use super::draft::listed;
 use super::grant::Envelope;
@@ -57,12 +55,9 @@ impl Trust {
             self.check_party(charter, key)?;
             let is_foreign = charter.party_of(signer.name()) != self.party;
             if charter.agent(key.name()).is_some() && is_foreign && charter.previous.is_some() {
-                let enrol = shell::quorate("agent enrol").argument(last(key.name().as_str()));
-                let enrol = enrol.option("--instance", request.journal());
-                warnings.push(format!(
-                    "if an earlier agent had this name, your own operator must run `{}`",
-                    enrol.option("--reason", "joined with a new key")
-                ));
+                warnings.extend(request.enrolment(charter).map(|enrol| {
+                    format!("if an earlier agent had this name, your own operator must run `{enrol}`")
+                }));
             }
         }
         let parts = Vec::from_iter(grant.roles.iter().map(|part| part.role.as_str()));
