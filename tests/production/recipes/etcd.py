@@ -109,7 +109,7 @@ experimental-compact-hash-check-enabled: true{security}
             yield f"{host.name}.*password"
         with edited(host, "/etc/quorate/agent/etcd.toml", self.data[0], "/var/lib/etcd"):
             yield f"limit .*{host.name}.*/var/lib/etcd"
-            yield "arm:its data is gone"
+            yield f"arm:keeps the member.s data in {self.data[0]}"
 
     def changes(self, host: Host) -> Iterator[str]:
         yield from super().changes(host)
