@@ -246,8 +246,14 @@ impl DeploymentFile {
 
     /// Returns `failure` at the line of the host, operator or cluster that it speaks of.
     pub(crate) fn blame(&self, failure: &Failure) -> Failure {
-        let mut blamed =
-            self.lines.blame(&[&["host"], &["operator"], &["cluster"]], &failure.message);
+        let is_word = |c: char| c.is_alphanumeric() || c == '_' || c == '-';
+        let words = Vec::from_iter(failure.message.split(|c| !is_word(c)));
+        let hosts = self.hosts.iter().map(|it| (it.name.as_str(), it.line));
+        let operators = self.operators.iter().map(|it| (it.name.as_str(), it.line));
+        let clusters = self.clusters.iter().map(|it| (it.name.as_str(), it.line));
+        let named = hosts.chain(operators).chain(clusters).find(|(name, _)| words.contains(name));
+        let line = named.map_or_else(|| self.line(&["host"]), |(_, line)| line);
+        let mut blamed = self.refuse(line, &failure.message);
         blamed.help.clone_from(&failure.help);
         blamed
     }

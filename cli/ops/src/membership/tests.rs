@@ -10,7 +10,7 @@ use super::record::Record;
 use super::*;
 use crate::amendment::Review;
 use crate::deployment::HostPort;
-use crate::description::{DeploymentFile, FILE};
+use crate::description::{DeploymentFile, FILE, single};
 use crate::failure::Failure;
 use crate::join::{Newcomer, Roles, Standing};
 
@@ -356,7 +356,7 @@ fn the_frozen_records_of_all_versions_become_valid_tables() {
         table.insert("members".to_owned(), crate::description::Sketch::members(&members));
         table.remove("playbooks");
         let head = "network = 'q.org'\n[operator.a]\n[operator.b]\n[host.c]\naddress = 'c'\ncoordinator = true";
-        DeploymentFile::parse(&format!("{head}\n[cluster.{cluster}]\n{table}"), Path::new(FILE))
+        DeploymentFile::parse(&format!("{head}\n{}", single("cluster", single(cluster, table))), Path::new(FILE))
             .unwrap();
     }
 }
