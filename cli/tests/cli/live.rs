@@ -32,6 +32,10 @@ impl Site {
         // No agent runs here, and without an override nothing is decided for a silent executor.
         let lift = ["override", "sign", "--rule", "executor-silent", "--reason", "no agents"];
         self.json(&[&lift[..], &["--proposal", &id]].concat());
+        for shown in [self.json(&["proposal", "show", &id]), self.json(&["status"])] {
+            let lifted = &shown["overrides"][0];
+            assert!(lifted["rule"] == "executor-silent" && lifted["proposalId"] == *id, "{shown}");
+        }
         let proposal = self.file("p.txt");
         fs::write(&proposal, self.quorate(&["proposal", "show", &id, "--text"]).good())
             .expect("written");
@@ -164,6 +168,11 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
     refused(&["decision", "show", "99"], 1, "UNKNOWN_DECISION");
     refused(&["log", "checkpoint", "--prove", "99"], 2, "INDEX_OUT_OF_RANGE");
     refused(&["quorum", "transfer-leader", "--expect-leader", "9"], 7, "EXPECTATION_FAILED");
+    refused(&["--expect-leader", "9", "quorum", "transfer-leader"], 7, "EXPECTATION_FAILED");
+    refused(&["--expect-leader", "9", "quorum", "list"], 2, "BAD_ARGUMENT");
+    refused(&["status", "--cluster", "other"], 2, "BAD_ARGUMENT");
+    let status = deployment.json(&["status", "--cluster", "shop"]);
+    assert_eq!(status["clusters"][0]["action"]["decision"]["token"], "1.1", "{status}");
     // The slot is taken: `--dry-run` ends like the real call would.
     let busy = deployment.quorate(&[&with(&["--dry-run"])[..], &["-o", "json"]].concat());
     assert_eq!(busy.code, Some(7), "{}{}", busy.out, busy.err);
