@@ -20,7 +20,7 @@ use crate::output::{Paper, Tone, View};
 Examples:
   quorate apply --as ben
   quorate apply --dry-run
-  quorate apply --confirm=example.org/prod --fingerprint sha256:4f2c… --no-wait
+  quorate apply --confirm=example.org/prod --no-wait
   quorate apply --export
 
 It founds the deployment, or adds, replaces and removes operators, hosts, members and clusters, and sets

@@ -66,9 +66,8 @@ mod tests {
         let is_listed = |flag: &&Arg| flag.get_long().is_some() && !flag.is_hide_set();
         let own = command.get_arguments().filter(is_listed).count();
         let verbs = command.get_subcommands().filter(|verb| !verb.is_hide_set()).map(count);
-        verbs.fold((usize::from(!command.has_subcommands()), own), |(commands, flags), more| {
-            (commands + more.0, flags + more.1)
-        })
+        let (commands, flags) = verbs.fold((0, own), |sum, more| (sum.0 + more.0, sum.1 + more.1));
+        (commands.max(1), flags)
     }
 
     #[test]
