@@ -6,6 +6,7 @@ unset QUORATE_CONFIG
 stop_all() {
     local status=$? log
     set +x
+    rm -f ./*/door.json
     for log in */*.log; do
         [ -e "$log" ] || continue
         [ "$status" = 0 ] || tail -v -n 15 "$log" >&2
