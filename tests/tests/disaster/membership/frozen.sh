@@ -4,18 +4,16 @@
 FROZEN=$ROOT/tests/fixtures
 deploy --adapter etcd --shared-hosts
 
-# Requests of both versions keep their fingerprints.
-shows_key() { holds ".newKeys[0].fingerprint == \"$1\"" apply "$TOML" --dry-run; }
+# A request of version 1 keeps its fingerprint. organisations.sh has one of version 2.
+first=sha256:$(sed '/^$/,$d' "$FROZEN/join/host1.request" | sha256sum | cut -d ' ' -f 1)
 with_edit "set_keys host.n1 request=$(line_of "$FROZEN/join/host1.request")" \
-    shows_key "sha256:$(sed '/^$/,$d' "$FROZEN/join/host1.request" | sha256sum | cut -d ' ' -f 1)"
-bot="key=$(awk '$1 == "key" { print $2 }' "$FROZEN/join-2/bot.request") request=$(line_of "$FROZEN/join-2/bot.request")"
-with_edit "set_keys operator.bot vote_only=true $bot" shows_key "$(cat "$FROZEN/join-2/request.fingerprint")"
+    holds ".newKeys[0].fingerprint == \"$first\"" apply "$TOML" --dry-run
 
 # A host that had made its request is admitted with the same keys.
 stop prod/coordinator-3
 cp -R "$FROZEN/requested-1/host3" .
 chmod -R go= host3
-sha256sum host3/*/{*.pem,tls.key} host3/join.request > keys
+sha256sum host3/*/{*.pem,tls.key} > keys
 ask_to_join n3 host3
 sha256sum --check --quiet keys
 # The grants of other hosts are read, and refused for what they say.

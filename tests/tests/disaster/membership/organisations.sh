@@ -22,9 +22,14 @@ erin() {
     apply_as erin
 }
 with_edit erin says 'operator/erin will act for the party org2' apply_file --dry-run
-refused 'another party|party org2, which has not signed' with_edit 'set_keys host.n2 party=org1' \
+refused 'party org1, which has not signed' with_edit 'set_keys host.n2 party=org1' \
     quorate apply "$TOML" --context org3 "--confirm=$NETWORK" --no-wait
-with_edit 'ask_to_join n2 new' says 'agent/n2 will act for the party org2' apply_file --dry-run
+with_edit 'ask_to_join n2 new' says 'n2: coordinator at .*, party org2' apply_file --dry-run
+# The frozen request of version 2.
+frozen=$ROOT/tests/fixtures/join-2
+bot="key=$(awk '$1 == "key" { print $2 }' "$frozen/bot.request") request=$(line_of "$frozen/bot.request")"
+with_edit "set_keys operator.bot party=org2 vote_only=true $bot" \
+    says "operator bot, who may only vote, party org2 $(cat "$frozen/request.fingerprint")" apply_file --dry-run
 
 set_keys operator.org5 party=org5
 set_keys cluster.kv.members "n5=$(address 5)"
