@@ -15,11 +15,12 @@ ln -s ../prod/coordinator-2 n2/coordinator
 
 quorate tls renew prod/operators/ana --authority a --valid-for 20m
 quorate tls renew prod/agent-n2 --authority b --valid-for 20m
-up n2 --no-start
+start_agents 2
+eventually gives '.warnings | any(test("certificate of agent/n2"))' up n2 --no-start
 eventually gives '.certificates == []' quorate apply --context chen --authority c
 gives '.certificates == ["issue a certificate for operator/ana", "install the new certificate of operator/ana"]' \
     quorate apply --context ana --authority a
 gives '.certificates == ["issue a certificate for agent/n2"]' quorate apply --context ben --authority b
-gives '.changes == ["install the new certificate of agent/n2"]' up n2 --no-start
+gives '.changes == ["install the new certificate of agent/n2", "reload the agent"]' up n2 --no-start
 quorate status --identity prod/agent-n2
 echo passed
