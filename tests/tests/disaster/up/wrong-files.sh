@@ -52,6 +52,7 @@ mv aside n1/agent
 mv n1/agent/agent.toml aside
 ln -s ../../aside n1/agent/agent.toml
 refused 'link' up n1
+rm n1/agent/agent.toml
 mv aside n1/agent/agent.toml
 
 # --replace needs a stopped daemon, deletes nothing, and leaves the other role alone.
