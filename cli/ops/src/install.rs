@@ -77,6 +77,9 @@ pub fn install(machine: &Machine, role: Role, source: &Path, run: Run) -> Result
     let folder = Folder::open(machine, role, source)?;
     if role == Role::Agent {
         let mut member = Member::read(machine, &folder)?;
+        if folder.is_new {
+            member.check_installed()?;
+        }
         let has = |mode: HostMode| folder.has(mode.as_str());
         let is_armed = !has(HostMode::Watching) || has(HostMode::Arming);
         let gate = Gate::plan(machine, &member, is_armed)?;
@@ -103,7 +106,8 @@ pub fn install(machine: &Machine, role: Role, source: &Path, run: Run) -> Result
 /// Only `quorate system disarm` knows whether a host can do without its gate, so it must be watched first.
 pub fn switch(machine: &Machine, is_armed: bool) -> Result<Outcome, Failure> {
     let mut work = Work::new(machine, Run::Real)?;
-    let folder = Folder::open(machine, Role::Agent, &machine.folder(Role::Agent))?;
+    // A host that has lost its journal or its member's package must still be able to disarm.
+    let folder = Folder::as_it_is(machine, Role::Agent)?;
     let is_watched =
         folder.has(HostMode::Watching.as_str()) && !folder.has(HostMode::Arming.as_str());
     if !is_armed && !is_watched {

@@ -54,21 +54,25 @@ fn is_open(store: &Dir) -> bool {
 }
 
 impl Folder {
-    /// Compares `source` with the installed folder, and changes nothing.
-    pub(super) fn open(machine: &Machine, role: Role, source: &Path) -> Result<Self, Failure> {
+    /// Opens the installed folder, whether or not its store is there.
+    pub(super) fn as_it_is(machine: &Machine, role: Role) -> Result<Self, Failure> {
         let (path, state) = (machine.folder(role), machine.state(role));
         let installed = existing(Dir::open(&path)).map_err(failed(&path))?;
-        let is_in_place =
-            source.canonicalize().ok().is_some_and(|it| path.canonicalize().ok() == Some(it));
-        let other =
-            (!is_in_place).then(|| Dir::open(source)).transpose().map_err(failed(source))?;
         let is_new =
             installed.as_ref().is_none_or(|it| it.metadata().is_ok_and(|it| it.uid() == 0));
-        let taken = BTreeMap::new();
-        let mut folder = Self { role, path, state, installed, source: other, taken, is_new };
+        Ok(Self { role, path, state, installed, source: None, taken: BTreeMap::new(), is_new })
+    }
+
+    /// Compares `source` with the installed folder, and changes nothing.
+    pub(super) fn open(machine: &Machine, role: Role, source: &Path) -> Result<Self, Failure> {
+        let mut folder = Self::as_it_is(machine, role)?;
+        let place = folder.path.canonicalize().ok();
+        let is_in_place = place.is_some() && source.canonicalize().ok() == place;
+        let other =
+            (!is_in_place).then(|| Dir::open(source)).transpose().map_err(failed(source))?;
         let is_first = !folder.has(&folder.settings());
         folder.check_store(is_first)?;
-        if let Some(other) = folder.source.take() {
+        if let Some(other) = other {
             folder.check_identity(&other, is_first)?;
             folder.take(&other, Path::new(""), is_first).map_err(failed(source))?;
             folder.source = Some(other);

@@ -113,9 +113,6 @@ impl Member {
         rights::check_unit(machine, self.unit.as_deref())?;
         let was_contained = machine.read(&rights::path(rights::CONTAINERS))?.is_some();
         self.is_contained = was_contained || is_trusted && systems::is_in_container(self);
-        if is_trusted {
-            self.check_installed()?;
-        }
         let named = || {
             let data = systems::owned_directory(self).map(|path| machine.path(path));
             let owner = data
