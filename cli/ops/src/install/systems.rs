@@ -124,8 +124,20 @@ pub(super) fn apply(work: &mut Work<'_>, member: &Member, is_armed: bool) -> Res
     if !is_armed {
         if work.machine.read(GUARD)?.is_some() {
             // pg_upgradecluster copies the line to the new cluster.
-            for cluster in all_clusters(&clusters) {
+            let (plain, rest): (Vec<_>, Vec<_>) = all_clusters(&clusters)
+                .into_iter()
+                .partition(|cluster| clusters.entry(&cluster.join(OPTIONS)).is_ok());
+            for cluster in plain {
                 set_guard(work, &clusters, &cluster, false)?;
+            }
+            // Older releases wrote through links. Without a gate, the guard passes every start.
+            let mut files = rest.iter().map(|cluster| top.join(cluster).join(OPTIONS));
+            if let Some(linked) = files.find(|path| path.exists()) {
+                work.note(format!(
+                    "{GUARD} stays, because {} is behind a link and may name it. Remove any such line, and then that program.",
+                    linked.display()
+                ));
+                return Ok(());
             }
         }
         return work.put(GUARD, None).map(drop);
@@ -147,8 +159,7 @@ fn all_clusters(top: &Dir) -> Vec<PathBuf> {
         let names = top.child(&path).and_then(|it| it.names()).unwrap_or_default();
         Vec::from_iter(names.into_iter().map(|name| path.join(name)))
     };
-    let all = below(PathBuf::new()).into_iter().flat_map(below);
-    all.filter(|cluster| top.entry(&cluster.join(OPTIONS)).is_ok()).collect()
+    below(PathBuf::new()).into_iter().flat_map(below).collect()
 }
 
 /// Makes `pg_ctlcluster`, which bypasses the unit unless root calls it without options, run the guard or not.
