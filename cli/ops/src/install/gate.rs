@@ -222,6 +222,13 @@ impl Gate {
         let mut text = self.text.clone();
         let mut running = Vec::new();
         if let Some(text) = &mut text {
+            // The unit that systemd has loaded may bypass the gate, although its files no longer do.
+            let show = ["show", "--value", "--property", "NeedDaemonReload", &self.unit];
+            if machine.systemctl(&show).is_ok_and(|it| it.trim() == "yes")
+                && work.change("reload", "systemd")
+            {
+                machine.systemctl(&["daemon-reload"])?;
+            }
             // A socket unit keeps a stopped member's port open, so no stop could be signed, and every probe
             // would start it again.
             let triggers =
