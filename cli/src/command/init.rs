@@ -295,7 +295,10 @@ fn next_steps(args: &Guarding, deployment: &Deployment) -> Vec<String> {
     let is_shared = system.is_some_and(|system| system.shared_engine.is_some());
     let is_independent = systems::is_independent(deployment.adapter.as_str());
     let install = |role: &str, id: &dyn std::fmt::Display, host: &str| {
-        format!("{}  # as root on {host}", shell::quorate("up").argument(format!("{dir}/{role}-{id}")))
+        format!(
+            "{}  # as root on {host}",
+            shell::quorate("up").argument(format!("{dir}/{role}-{id}"))
+        )
     };
     let unit_of = |member: &Member| member.include.as_ref()?.unit.clone();
     let adopts_units =

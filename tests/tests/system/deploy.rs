@@ -311,10 +311,7 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
         init.args(["init", name, "--network", "example.org/prod", "--cluster", "kv"]);
         init.args(["--system", "store.toml", "--members", "n1=a:70,n2=b:70,n3=c:70"]);
         let written = init.current_dir(folder.path()).output().expect("init runs");
-        assert!(
-            String::from_utf8_lossy(&written.stdout).contains("quorate up "),
-            "{written:?}"
-        );
+        assert!(String::from_utf8_lossy(&written.stdout).contains("quorate up "), "{written:?}");
         let units = format!("{name}-root/etc/systemd/system");
         std::fs::create_dir_all(at(&units)).expect("a folder");
         std::fs::write(at(&units).join("store.service"), unit).expect("the unit");

@@ -54,7 +54,8 @@ impl Host<'_> {
             return machine.systemctl(&["reload", &unit]).map(drop);
         }
         let process = Daemon { role, config: folder.config() }.process();
-        let sent = process.ok_or(rustix::io::Errno::SRCH).and_then(|it| kill_process(it, Signal::HUP));
+        let sent =
+            process.ok_or(rustix::io::Errno::SRCH).and_then(|it| kill_process(it, Signal::HUP));
         sent.map_err(|why| {
             Failure::local(LocalReason::ServerFailed, format!("cannot reload the {role}: {why}"))
                 .help("run this command as the user who started it")

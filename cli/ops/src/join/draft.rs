@@ -238,11 +238,11 @@ fn faults_max(charter: &Charter) -> u32 {
 /// Validates a draft. With parties, the number of coordinators often follows theirs by accident.
 fn finish(charter: &Charter) -> Result<Charter, Failure> {
     amendment::finish(charter).map_err(|failure| match charter.coordinators() {
-        0..3 if charter.has_parties() => failure
-            .help("give another host a coordinator; any of the parties may run a second one"),
-        8.. if charter.has_parties() => failure.help(
-            "a party needs no coordinator of its own: remove `coordinator` from its host",
-        ),
+        0..3 if charter.has_parties() => {
+            failure.help("give another host a coordinator; any of the parties may run a second one")
+        }
+        8.. if charter.has_parties() => failure
+            .help("a party needs no coordinator of its own: remove `coordinator` from its host"),
         _ => failure,
     })
 }
@@ -325,9 +325,7 @@ impl Editor<'_> {
         };
         let (cluster, member) = (beside.cluster()?, &beside.member);
         if self.charter.member(&cluster, member).is_none() {
-            return Err(Failure::usage(format!(
-                "the charter has no member {beside}"
-            )));
+            return Err(Failure::usage(format!("the charter has no member {beside}")));
         }
         if self.shares_hosts {
             self.charter.set_host(id, &cluster, member);

@@ -56,7 +56,9 @@ impl Trust {
             let is_foreign = charter.party_of(signer.name()) != self.party;
             if charter.agent(key.name()).is_some() && is_foreign && charter.previous.is_some() {
                 warnings.extend(request.enrolment(charter).map(|enrol| {
-                    format!("if an earlier agent had this name, your own operator must run `{enrol}`")
+                    format!(
+                        "if an earlier agent had this name, your own operator must run `{enrol}`"
+                    )
                 }));
             }
         }

@@ -287,7 +287,11 @@ impl<'a> Delivery<'a> {
     }
 
     /// Returns why nobody has kept the grant, if that is so. The other newcomers still get theirs.
-    async fn leave(&self, newcomer: &Applicant, grant: &[u8]) -> Result<Result<(), String>, Failure> {
+    async fn leave(
+        &self,
+        newcomer: &Applicant,
+        grant: &[u8],
+    ) -> Result<Result<(), String>, Failure> {
         if let Some(folder) = self.folder {
             let path = grant_file(self.file, folder, &newcomer.name, newcomer.is_operator());
             file::replace(&path, grant, Replace::DURABLE)

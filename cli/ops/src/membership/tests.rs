@@ -356,7 +356,10 @@ fn the_frozen_records_of_all_versions_become_valid_tables() {
         table.insert("members".to_owned(), crate::description::Sketch::members(&members));
         table.remove("playbooks");
         let head = "network = 'q.org'\n[operator.a]\n[operator.b]\n[host.c]\naddress = 'c'\ncoordinator = true";
-        DeploymentFile::parse(&format!("{head}\n{}", single("cluster", single(cluster, table))), Path::new(FILE))
-            .unwrap();
+        DeploymentFile::parse(
+            &format!("{head}\n{}", single("cluster", single(cluster, table))),
+            Path::new(FILE),
+        )
+        .unwrap();
     }
 }

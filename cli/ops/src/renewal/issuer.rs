@@ -80,7 +80,9 @@ impl Renewal<'_> {
         let caller = session.identity.as_ref().map(Identity::key_name);
         let letter = self.answer(&issuer, caller.as_ref(), &requests, &posted)?;
         let copies = posted.iter().filter(|it| it.body == letter.as_bytes());
-        let copies = copies.filter(|it| caller.as_ref().is_some_and(|own| it.author == own.as_str())).count();
+        let copies = copies
+            .filter(|it| caller.as_ref().is_some_and(|own| it.author == own.as_str()))
+            .count();
         if !self.is_dry_run && !letter.is_empty() && copies < mailboxes.hosts.len() {
             mailboxes.post(&topic, letter.as_bytes()).await?;
             self.operator(&session.context, signers, Some(authority)).await?;

@@ -22,7 +22,8 @@ impl Apply<'_> {
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         let Some(mut renewal) = self.renewal(file) else { return Ok(()) };
-        let authority = self.issuer(membership::authority_folder(self.authority, context).as_deref());
+        let authority =
+            self.issuer(membership::authority_folder(self.authority, context).as_deref());
         renewal.operator(context, &self.signers(context)?, authority.as_ref()).await?;
         applied.has_renewed(renewal);
         Ok(())
@@ -36,11 +37,14 @@ impl Apply<'_> {
         charter: &Charter,
         applied: &mut Applied,
     ) {
-        let parts = (self.renewal(delivery.file), delivery.session, self.issuer(delivery.authority));
+        let parts =
+            (self.renewal(delivery.file), delivery.session, self.issuer(delivery.authority));
         let (Some(mut renewal), Some(session), Some(authority)) = parts else { return };
         if let Err(failure) = renewal.issue(session, delivery.signers, charter, &authority).await {
             let help = failure.help.iter().map(|help| format!("; {help}"));
-            renewal.warnings.push(format!("no certificate is renewed: {failure}{}", String::from_iter(help)));
+            renewal
+                .warnings
+                .push(format!("no certificate is renewed: {failure}{}", String::from_iter(help)));
         }
         applied.has_renewed(renewal);
     }

@@ -39,10 +39,9 @@ impl Apply<'_> {
         }
         if applied.changed || !has_key {
             applied.changed = true;
-            applied.waits_for.push(format!(
-                "share {}, which gets the key of {name}",
-                file.path.display()
-            ));
+            applied
+                .waits_for
+                .push(format!("share {}, which gets the key of {name}", file.path.display()));
             applied.next_steps.push(
                 "quorate apply  # once all have this file, and the new hosts wait".to_owned(),
             );

@@ -63,7 +63,9 @@ impl Apply<'_> {
         }
         if self.dry_run || !may_sign && self.keys.is_empty() {
             applied.changed |= self.dry_run && !has_signed;
-            applied.waits_for.extend(round.missing().map(|it| format!("it needs the signatures of {it}")));
+            applied
+                .waits_for
+                .extend(round.missing().map(|it| format!("it needs the signatures of {it}")));
             return Ok(false);
         }
         if !has_signed {
@@ -299,7 +301,10 @@ pub(in crate::guide) fn differing(other: &Round<Charter>, own: &Charter) -> Stri
 }
 
 /// Refuses to add a coordinator for which nobody has issued a certificate. It would count, and not run.
-pub(in crate::guide) async fn check_certifiable(delivery: &Delivery<'_>, new: &[&Applicant]) -> Result<(), Failure> {
+pub(in crate::guide) async fn check_certifiable(
+    delivery: &Delivery<'_>,
+    new: &[&Applicant],
+) -> Result<(), Failure> {
     let has_parties = delivery.charter.statement.has_parties();
     // A party answers for its own hosts, and has signed. A file has no room for certificates.
     if delivery.authority.is_some() || delivery.own_ca || delivery.folder.is_some() || has_parties {

@@ -61,8 +61,7 @@ fn limit_to_votes(charter: &mut Charter, request: &Request) -> Result<(), Failur
 /// Returns the members and the operator that `request` names, each with its owner if it has one.
 fn possessions(charter: &Charter, request: &Request) -> Vec<(String, Domain)> {
     let beside = request.coordinator().and_then(|role| role.beside.as_ref());
-    let beside =
-        beside.and_then(|name| Some((name.cluster.clone()?, name.member.clone())));
+    let beside = beside.and_then(|name| Some((name.cluster.clone()?, name.member.clone())));
     let members = member_of(charter, request).into_iter().chain(beside);
     let members = members.filter_map(|(cluster, member)| {
         Some((format!("the member {member}"), charter.party_of_member(&cluster, &member)?))
