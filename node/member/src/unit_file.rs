@@ -125,8 +125,9 @@ impl UnitFiles {
         let files = Vec::from_iter([fragment].into_iter().chain(drop_ins.into_values()));
         let mut settings = Vec::new();
         for path in &files {
-            match file::read_text(path, file::TEXT_BYTES_MAX) {
-                Ok(text) => settings.extend(Setting::all_in(path, &text)),
+            match file::read(path, file::TEXT_BYTES_MAX) {
+                // systemd takes any bytes in a comment, and only UTF-8 in a setting.
+                Ok(bytes) => settings.extend(Setting::all_in(path, &file::decode_lossy(&bytes).0)),
                 // systemd skips a link that leads nowhere.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(unreadable(path, &error)),

@@ -181,8 +181,9 @@ fn hidden_by_file(config: &Config, own: &StartLine) -> Option<Trouble> {
             .any(|it| it == word || word.starts_with('/') && word.ends_with(&format!("/{it}")))
     };
     let lacked = words.iter().find(|word| !word.contains('$') && !is_run(word))?;
-    // A flag's value may be a secret.
-    let lacked = lacked.split('=').next()?;
+    // Any other word may be a secret.
+    let is_name = lacked.starts_with("--") || lacked.starts_with('/');
+    let lacked = lacked.split('=').next().filter(|_| is_name).unwrap_or("a further argument");
     let file = own.setting.file.display();
     let detail =
         format!("ExecStart= in {file} has {lacked}, but the system file's `command` runs instead");

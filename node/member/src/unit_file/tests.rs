@@ -72,3 +72,13 @@ fn drop_ins_apply_in_systemds_order() {
     }
     assert!(command(&[("etc/kv-a@x-y.service", "->/dev/null")]).unwrap_err().contains("unmask"));
 }
+
+#[test]
+fn a_comment_may_be_in_any_encoding() {
+    let root = tempfile::tempdir().unwrap();
+    let units = root.path().join("etc/systemd/system");
+    fs::create_dir_all(&units).unwrap();
+    fs::write(units.join("kv.service"), b"[Service]\n# gr\xf6\xdfer\nExecStart=/kv\n").unwrap();
+    let config = root.path().join("etc/quorate/agent/agent.toml");
+    assert_eq!(own_command(&config, "kv.service", []).unwrap().command, ["/kv"]);
+}
