@@ -73,8 +73,7 @@ pub(crate) async fn run(Verb::Sign(args): Verb, env: &Env) -> CommandResult {
     if let Some(path) = &args.outlet.out {
         return round::save(&mut round, path, env);
     }
-    // The coordinators explain why a key counts for nothing.
-    let Some(missing) = round.missing().filter(|missing| missing.have > 0) else {
+    let Some(missing) = round.missing() else {
         return Override::submit(round.signed(), &session, &args.mutation, env).await;
     };
     if args.outlet.share {

@@ -141,7 +141,7 @@ pub(super) fn ask(noun: &str, confirm: &Confirm, env: &Env) -> Result<(), Failur
 /// Writes `round` to `path`, and names the next steps.
 pub(super) fn save<D: Document>(round: &mut Round<D>, path: &Path, env: &Env) -> CommandResult {
     if path == STANDARD {
-        env.printer.document(&round.signed().to_bytes())?;
+        env.printer.document(round.to_text().as_bytes())?;
         round.missing().iter().for_each(|missing| env.printer.explain(missing.progress()));
         return Ok(Exit::Ok);
     }

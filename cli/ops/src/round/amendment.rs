@@ -31,6 +31,8 @@ pub(crate) fn lacking_majority(charter: &Charter, signers: &BTreeSet<KeyName>) -
 }
 
 impl Document for Charter {
+    const ADMITS_VOTE_ONLY: bool = true;
+
     fn noun(&self) -> &'static str {
         "charter"
     }

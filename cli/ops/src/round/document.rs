@@ -23,6 +23,9 @@ const RESUME_ALL: u32 = 2;
 
 /// A text that several operators sign.
 pub trait Document: Statement + Clone + PartialEq {
+    /// Whether its taker accepts the line of a key that may only vote. The others refuse the whole note.
+    const ADMITS_VOTE_ONLY: bool = false;
+
     /// Names it in a message.
     fn noun(&self) -> &'static str;
 
@@ -46,7 +49,8 @@ pub trait Document: Statement + Clone + PartialEq {
 
     /// Returns the key of `charter` that `line` names, if it may sign.
     fn key_in<'c>(&self, charter: &'c Charter, line: &SignatureLine) -> Option<&'c VerifierKey> {
-        charter.operator_of_line(line)
+        let key = charter.operator_of_line(line)?;
+        (Self::ADMITS_VOTE_ONLY || charter.has_full_rights(key.name())).then_some(key)
     }
 
     /// Refuses a text that only a key's guard may sign.
@@ -83,11 +87,6 @@ impl Document for Override {
             Self::operators_needed(&self.rule).unwrap_or(1)
         };
         short_of(operators, charter, signers)
-    }
-
-    fn key_in<'c>(&self, charter: &'c Charter, line: &SignatureLine) -> Option<&'c VerifierKey> {
-        let key = charter.operator_of_line(line)?;
-        (!is_permit(self) || charter.has_full_rights(key.name())).then_some(key)
     }
 
     fn check_unguarded(&self) -> Result<(), Failure> {
@@ -141,6 +140,8 @@ impl Document for HostPermit {
 
 /// The coordinators add votes up, so a single one is worth submitting.
 impl Document for Vote {
+    const ADMITS_VOTE_ONLY: bool = true;
+
     fn noun(&self) -> &'static str {
         "vote"
     }

@@ -78,7 +78,12 @@ impl Source {
 
     /// Recognises the document.
     pub fn kind(&self) -> Result<Kind, Failure> {
-        Kind::of(&self.text).ok_or_else(|| {
+        let kind = Kind::of(&self.text);
+        if kind == Some(Kind::Plan) && self.path.as_os_str() == "-" {
+            return Err(Failure::usage("a recovery plan is not read from standard input")
+                .help("save it, and name its file"));
+        }
+        kind.ok_or_else(|| {
             self.refuse("line 1: is no document that operators sign").help(
                 "name a charter, a recovery plan, a proposal's text, a vote, a permit, an override, a \
                  resume or an act",
@@ -125,6 +130,11 @@ impl<D: Document> Round<D> {
         })
     }
 
+    /// Returns the content of its file: the note, or the bare text while nobody has signed.
+    pub fn to_text(&self) -> String {
+        note::to_text(&self.signed)
+    }
+
     /// Writes the round atomically, together with the signatures that the file has already.
     ///
     /// # Errors
@@ -145,7 +155,7 @@ impl<D: Document> Round<D> {
                 }
             }
         }
-        file::replace(path, note::to_text(&self.signed).as_bytes(), Replace::DURABLE)
+        file::replace(path, self.to_text().as_bytes(), Replace::DURABLE)
             .map_err(|why| Failure::file(path, why))
     }
 }

@@ -156,7 +156,12 @@ impl<D: Document> Round<D> {
         for signer in signers {
             let own = signer.sign(self.text().clone())?;
             if self.knows_all_keys() && own.lines.iter().any(|line| self.key_of(line).is_none()) {
-                let message = format!("{} is not an operator's key in the charter", signer.name());
+                let name = signer.name();
+                let message = if self.electors().any(|charter| charter.only_votes(name)) {
+                    format!("{name} may only vote, and signs no {}", self.text().noun())
+                } else {
+                    format!("{name} is not an operator's key in the charter")
+                };
                 return Err(Failure::known(ErrorCode::RoleNotAllowed, message)
                     .help("sign with an operator's key: --key FILE or --context NAME"));
             }
