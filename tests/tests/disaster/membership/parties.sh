@@ -107,7 +107,7 @@ sign rotated org2 > asked.note
 sign asked.note org1
 # A signature of org2 on another text does not count.
 { cat rotated; echo; grep '^— .*/org2 ' round/first.charter; } > replayed.note
-refused "$unasked" sign replayed.note org1
+refused 'signature of .*/org2.* is invalid' sign replayed.note org1
 # A party that cannot sign any more goes on under a new name.
 sed -E 's/^operator org2 /operator org2b /; s/^(member .*|rule . party-2) org2$/\1 org2b/; s/authority-org2 /authority-org2b /' rotated > renamed
 sign renamed org1
