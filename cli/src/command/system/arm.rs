@@ -17,6 +17,7 @@ use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::arm;
 use quorate_ops::guide::arm::host::{Host, Programs, Restart};
 use quorate_ops::guide::console::Pending;
+use quorate_ops::host::await_turn;
 use quorate_ops::install::{self, Machine, Role};
 use serde::Serialize;
 use tokio::process::Command;
@@ -246,6 +247,22 @@ impl Programs for HostPrograms<'_> {
         let outcome = install::switch(machine, is_armed)?;
         outcome.notes.iter().for_each(|note| self.env.printer.say(note));
         if outcome.restart { machine.restart(Role::Agent) } else { Ok(()) }
+    }
+
+    fn renew(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let Some(machine) = &self.machine else { return Ok(()) };
+            let outcome = install::switch(machine, true)?;
+            outcome.notes.iter().for_each(|note| self.env.printer.say(note));
+            if !outcome.restart || !machine.is_active("quorate-agent") {
+                return Ok(());
+            }
+            let say = |words: &str| self.env.printer.explain(words);
+            let by_hand = "the files are installed; later, run `systemctl restart quorate-agent`";
+            let turn = Box::pin(await_turn(machine, Role::Agent, &say)).await;
+            turn.map_err(|failure| failure.help(by_hand))?;
+            machine.restart(Role::Agent)
+        })
     }
 
     fn rehearse(&self) -> Pending<'_, ()> {

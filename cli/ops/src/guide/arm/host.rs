@@ -27,6 +27,8 @@ const IN_AN_OUTAGE: &str = "follow `quorate status`; in an outage, add --no-rest
 pub trait Programs {
     /// Installs or removes the gate and the agent's rights, if the agent is an installed service.
     fn install(&self, is_armed: bool) -> Result<(), Failure>;
+    /// Installs them again on an armed host. A restart of its agent waits for a running action.
+    fn renew(&self) -> Pending<'_, ()>;
     /// Rehearses the recovery on a copy of the member's data.
     fn rehearse(&self) -> Pending<'_, ()>;
     /// Notes the running agent's rights, with which [`Self::start_process`] starts the member.
@@ -66,7 +68,7 @@ impl Host<'_> {
         let before = arming::read(&self.config.file);
         if before == HostMode::Armed {
             // The member's unit, or Quorate's release, may have changed since.
-            return self.programs.install(true);
+            return self.programs.renew().await;
         }
         // A killed disarming has not touched the gate, and a decision may still rely on it.
         if arming::was_armed(&self.config.file) {
