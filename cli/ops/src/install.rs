@@ -71,7 +71,7 @@ pub fn role_of(folder: &Path) -> Option<Role> {
 
 /// Installs the folder `source`, which may be the installed one. It starts no daemon.
 ///
-/// An installed daemon keeps its store, keys, certificates and mode, and takes only newer settings.
+/// An installed daemon keeps its store, keys, certificates and mode, and the settings that were edited there.
 pub fn install(machine: &Machine, role: Role, source: &Path, run: Run) -> Result<Outcome, Failure> {
     let mut work = Work::new(machine, run)?;
     let folder = Folder::open(machine, role, source)?;
@@ -88,6 +88,9 @@ pub fn install(machine: &Machine, role: Role, source: &Path, run: Run) -> Result
         work.units(role)?;
         // Once the folder is the user's, it can no longer name that user.
         rights::set(&mut work, &member, None)?;
+        if folder.is_new {
+            rights::create_as_root(&mut work, &member)?;
+        }
         folder.give(&mut work, &member.user)?;
         member.follow_data(&mut work)?;
         work.arm(&member, &gate, is_armed)?;

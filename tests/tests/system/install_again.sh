@@ -46,15 +46,13 @@ up
 older_gate --quota=8
 up
 test ! -e "$kept"
-# A newer unit wins over a copy that has no flag of its own.
-older_gate --quota=2
-touch -d '1 hour ago' "$gate"
-says 'no longer: /bin/echo --quota=2' up
-[ "$(runs)" = --quota=8 ]
-# If both have changed, only the owner knows what is meant.
+grep -q -e '-- /bin/echo --quota=8' "$gate.old"
+[ "$(stat -c %a "$gate.old")" = 600 ]
+# If the unit is newer, only the owner knows what is meant. No command is shown.
 older_gate '--quota=2 --own'
 touch -d '1 hour ago' "$gate"
-refused 'only that copy has --own' up
+refused 'the command that you want into both' up
+if { up 2>&1 || true; } | grep -e --quota -e --own; then exit 1; fi
 # An edited copy stays in effect, as does any other line.
 echo LimitNOFILE=9 >> "$gate"
 says 'now in .*quorate-flags.conf' up
@@ -62,6 +60,22 @@ says 'now in .*quorate-flags.conf' up
 grep -qx LimitNOFILE=9 "$kept"
 if grep -e /bin/echo -e LimitNOFILE "$gate"; then exit 1; fi
 says 'nothing has changed' up
+
+# A gate in ExecStart= stays beside one in ExecCondition=.
+printf '[Service]\nExecCondition=/usr/bin/quorate gate\n' > "$units/kv.service.d/condition.conf"
+up
+grep -q -e '--unit kv.service --$' "$gate"
+rm "$units/kv.service.d/condition.conf"
+up
+
+# Settings that were edited in place stay, whether their source is only copied again or has changed.
+echo '# Mine.' >> "$agent/etcd.toml"
+touch -d '1 hour' prod/agent-n1/etcd.toml
+says 'nothing has changed' up prod/agent-n1
+echo '# Theirs.' >> prod/agent-n1/etcd.toml
+says 'etcd.toml differs' up prod/agent-n1
+grep -qx '# Mine.' "$agent/etcd.toml"
+cp "$agent/etcd.toml" prod/agent-n1
 
 # The folder's owner cannot make root read or write through a link, or choose another unit.
 echo secret > other

@@ -16,6 +16,7 @@ use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Role;
 use quorate_platform::pace;
 use quorate_platform::wait::Wait;
+use rustix::fs::{Mode, OFlags};
 use tokio::net::TcpStream;
 
 use super::folder::{Config, Folder, State};
@@ -96,8 +97,13 @@ impl Host<'_> {
         report.changes.push("create the keys for notifications".to_owned());
         if !self.options.dry_run {
             mark(folder)?;
-            // The installation gives them to the daemon's user.
-            Secrets::generate()?.write(&folder.path)?;
+            // The installation leaves root's files in a user's folder to root.
+            for path in Secrets::generate()?.write(&folder.path)? {
+                let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+                let secret = rustix::fs::open(&path, flags, Mode::empty())
+                    .map_err(|why| Failure::file(&path, std::io::Error::from(why)))?;
+                file::give_to_owner(&fs::File::from(secret), &folder.path);
+            }
         }
         Ok(true)
     }

@@ -83,7 +83,7 @@ impl Dir {
         self.entry(path.as_ref()).map(Self)
     }
 
-    /// Opens the directory `name`, which gets `mode` if it is new.
+    /// Opens the directory `name`, which gets `mode` and its parent's owner if it is new.
     pub(super) fn make(&self, name: &OsStr, mode: u32) -> io::Result<Self> {
         let is_new = self.kind(name).is_none();
         if is_new {
@@ -92,6 +92,7 @@ impl Dir {
         let child = self.child(name)?;
         if is_new {
             child.set_mode(mode)?;
+            file::give_to_owner(&child.0, &self.at("."));
         }
         Ok(child)
     }
@@ -140,7 +141,13 @@ impl Dir {
 
     /// Returns whether something in here is not `user`'s, and gives it to that user if this `is_real`.
     /// The directory itself comes last, so that its owner shows a complete run.
-    pub(super) fn give(&self, user: &Account, is_real: bool) -> io::Result<bool> {
+    /// If it `spares_roots`, root keeps its files and directories.
+    pub(super) fn give(
+        &self,
+        user: &Account,
+        spares_roots: bool,
+        is_real: bool,
+    ) -> io::Result<bool> {
         let give = |file: &File| {
             let found = file.metadata()?;
             // A second name may belong to a file elsewhere.
@@ -152,10 +159,18 @@ impl Dir {
         };
         let mut differs = false;
         for name in self.names()? {
-            differs |= match self.kind(&name) {
-                Some(kind) if kind.is_dir() => self.child(&name)?.give(user, is_real)?,
-                Some(kind) if kind.is_file() => give(&self.entry(name.as_ref())?)?,
-                _ => false,
+            if !self.kind(&name).is_some_and(|it| it.is_dir() || it.is_file()) {
+                continue;
+            }
+            let entry = self.entry(name.as_ref())?;
+            let found = entry.metadata()?;
+            if spares_roots && found.uid() == 0 {
+                continue;
+            }
+            differs |= if found.is_dir() {
+                Self(entry).give(user, spares_roots, is_real)?
+            } else {
+                give(&entry)?
             };
         }
         Ok(give(&self.0)? || differs)

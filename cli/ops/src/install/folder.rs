@@ -15,13 +15,15 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use zeroize::Zeroizing;
 
 use super::dir::{Dir, existing, is_roots, split};
-use super::{Machine, Role, Work, failed, machine};
+use super::{Machine, Role, Run, Work, failed, machine};
 use crate::failure::{Failure, LocalReason};
 
 /// The daemon's store.
 const DATA: &str = "data";
 /// The member's own data, for which `init` was given no other place.
 pub(super) const MEMBER: &str = "member";
+/// Ends the name of a settings file as its source last had it. Times cannot tell who has edited what.
+const ORIGINAL: &str = ".as-installed";
 
 /// A file or an empty directory that is to be installed.
 struct Item {
@@ -38,6 +40,10 @@ pub(super) struct Folder {
     /// The source, unless it is the installed folder.
     source: Option<Dir>,
     taken: BTreeMap<PathBuf, Item>,
+    /// The source's settings that are installed after this run, by the names of their originals.
+    originals: BTreeMap<PathBuf, Zeroizing<Vec<u8>>>,
+    /// The installed settings that stay, although their source has changed.
+    edited: Vec<PathBuf>,
     /// Whether only root can have written the settings, because no user has owned them yet.
     pub(super) is_new: bool,
 }
@@ -60,7 +66,8 @@ impl Folder {
         let installed = existing(Dir::open(&path)).map_err(failed(&path))?;
         let is_new =
             installed.as_ref().is_none_or(|it| it.metadata().is_ok_and(|it| it.uid() == 0));
-        Ok(Self { role, path, state, installed, source: None, taken: BTreeMap::new(), is_new })
+        let (taken, originals, edited) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        Ok(Self { role, path, state, installed, source: None, taken, originals, edited, is_new })
     }
 
     /// Compares `source` with the installed folder, and changes nothing.
@@ -150,16 +157,18 @@ impl Folder {
             let old = self.installed.as_ref().map(|it| existing(it.entry(&path))).transpose();
             let old = old.map_err(named)?.flatten();
             let bytes = if found.is_dir() { None } else { source.read(&name)?.map(Zeroizing::new) };
-            let is_taken = match (old, &bytes) {
+            let old = old.map(|old| match bytes {
+                Some(_) => file::read_open(&old, file::SYSTEM_BYTES_MAX).map(Zeroizing::new),
+                None => Ok(Zeroizing::new(Vec::new())),
+            });
+            let is_taken = match (old.transpose().map_err(named)?, &bytes) {
+                (old, Some(bytes)) if path.extension().is_some_and(|it| it == "toml") => {
+                    self.takes_settings(&path, old.as_ref().map(|it| it.as_slice()), bytes)
+                }
                 (None, _) => true,
                 (Some(_), None) => false,
-                // Certificates are renewed in place, and settings may have been edited there.
-                (Some(old), Some(bytes)) => {
-                    let is_setting = path.extension().is_some_and(|it| it == "toml");
-                    let is_newer = found.modified()? > old.metadata()?.modified()?;
-                    (is_first || is_setting && is_newer)
-                        && file::read_open(&old, file::SYSTEM_BYTES_MAX)? != **bytes
-                }
+                // Certificates are renewed in place.
+                (Some(old), Some(bytes)) => is_first && *old != **bytes,
             };
             if is_taken {
                 self.taken.insert(path.clone(), Item { bytes, mode: found.mode() & 0o777 });
@@ -169,6 +178,22 @@ impl Folder {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether `new` replaces the `old` settings at `path`, which it does only if nobody has edited them.
+    fn takes_settings(&mut self, path: &Path, old: Option<&[u8]>, new: &[u8]) -> bool {
+        let name = file::with_suffix(path, ORIGINAL);
+        let original = self.installed.as_ref().and_then(|it| it.read(&name).ok().flatten());
+        let original = original.as_deref();
+        let is_taken = old != Some(new) && (old.is_none() || old == original);
+        if original != Some(new) {
+            if is_taken || old == Some(new) {
+                self.originals.insert(name, Zeroizing::new(new.to_vec()));
+            } else {
+                self.edited.push(self.path.join(path));
+            }
+        }
+        is_taken
     }
 
     /// Installs the files and the store. The member's directory is created if it `has_member`.
@@ -187,6 +212,17 @@ impl Folder {
                 });
                 written.map_err(failed(self.path.join(path)))?;
             }
+        }
+        for (path, bytes) in self.originals.iter().filter(|_| work.run == Run::Real) {
+            let written = Dir::open(&self.path).and_then(|it| it.put(path, bytes, 0o600));
+            written.map_err(failed(self.path.join(path)))?;
+        }
+        for path in &self.edited {
+            work.note(format!(
+                "{} differs from the folder's file and may have your edits, so it stays. Make the change there, and restart the {}.",
+                path.display(),
+                self.role
+            ));
         }
         for (name, is_needed) in [(DATA, false), (MEMBER, has_member)] {
             let mut folders = self.installed.iter().chain(&self.source);
@@ -243,6 +279,8 @@ impl Folder {
     }
 
     /// Gives the folder and the state to `user`, and closes them to others.
+    ///
+    /// What root has put into a folder that a user already owns stays root's, because it may be a secret.
     pub(super) fn give(&self, work: &mut Work<'_>, user: &str) -> Result<(), Failure> {
         let Some(account) = work.machine.is_live().then(|| machine::account(user)).flatten() else {
             return Ok(());
@@ -258,14 +296,16 @@ impl Folder {
             // The state may be large, and changes all the time.
             let is_other = found.uid() != account.uid;
             let is_searched = is_other || has_new_store || *path == self.path;
-            let differs = is_searched && folder.give(&account, false).map_err(failed(path))?;
+            let spares_roots = *path == self.path && found.uid() != 0;
+            let differs =
+                is_searched && folder.give(&account, spares_roots, false).map_err(failed(path))?;
             if differs && work.change("give", format_args!("{} to {user}", path.display())) {
                 let unit = machine::unit(self.role);
                 if is_other && work.machine.is_active(&unit) {
                     work.machine.systemctl(&["stop", &unit])?;
                     work.stopped = Some(self.role);
                 }
-                folder.give(&account, true).map_err(failed(path))?;
+                folder.give(&account, spares_roots, true).map_err(failed(path))?;
             }
         }
         Ok(())

@@ -7,9 +7,10 @@ use std::os::unix::fs::MetadataExt as _;
 
 use quorate_member::unit_file::{GATE_DROP_IN, KEPT_DROP_IN, Setting, StartLine, UnitFiles};
 
+use super::dir::{Dir, split};
 use super::machine::{self, PROGRAM, UNITS};
 use super::member::Member;
-use super::{Machine, Work, systems};
+use super::{Machine, Work, failed, systems};
 use crate::failure::Failure;
 use crate::files::AGENT_CONFIG;
 
@@ -47,6 +48,8 @@ pub(super) struct Gate {
     sockets: Vec<String>,
     /// The lines that move to the person's drop-in.
     kept: Vec<Setting>,
+    /// The former drop-in, if it has a command or an edit that may exist nowhere else.
+    former: Option<String>,
     /// What the person must know, if anything changes.
     notes: Vec<String>,
 }
@@ -70,13 +73,20 @@ impl Gate {
             old.iter().flat_map(|it| it.lines()).filter_map(|it| it.strip_prefix(DISABLED));
         gate.sockets = disabled.map(str::to_owned).collect();
         member.files.iter().try_for_each(|unit| gate.keep_edits(unit))?;
-        if is_armed {
-            member.check_installed()?;
-        }
-        let Some(present) = member.files.as_ref().filter(|_| is_armed) else {
-            gate.notes.push(format!("{name} runs without the gate from its next start."));
+        let Some(present) = &member.files else {
+            if is_armed {
+                member.check_installed()?;
+            }
+            gate.former = old;
             return Ok(gate);
         };
+        let has_copy = present.settings.iter().any(|it| {
+            it.is_in(GATE_DROP_IN)
+                && it.key == "ExecStart"
+                && !it.value.is_empty()
+                && !it.value.ends_with(" --")
+        });
+        gate.former = old.clone().filter(|_| has_copy || !gate.kept.is_empty());
         let mut unit = present.without(GATE_DROP_IN);
         let kept = machine.path(&gate.path(KEPT_DROP_IN));
         let is_later = |it: &Setting| {
@@ -86,9 +96,24 @@ impl Gate {
         let at = unit.settings.iter().position(is_later).unwrap_or(unit.settings.len());
         let moved = gate.kept.iter().map(|it| Setting { file: kept.clone(), ..it.clone() });
         unit.settings.splice(at..at, moved);
+        if !is_armed {
+            gate.notes.push(match unit.start().ok().filter(StartLine::has_gate) {
+                Some(line) => format!(
+                    "{name} keeps the gate that you wrote, which lets every start of a watched host pass. Take it out of {}, and run `systemctl daemon-reload`.",
+                    line.setting.file.display()
+                ),
+                None if unit.has_gate_condition() => format!(
+                    "{name} keeps the gate that you wrote in front of its ExecStart=, which lets every start of a watched host pass."
+                ),
+                None => format!("{name} runs without the gate from its next start."),
+            });
+            return Ok(gate);
+        }
         let line = unit.start().map_err(|why| refused(&why))?;
+        // A condition cannot change the command, so only a gate in ExecStart= can start a survivor.
+        let had_gate = present.start().is_ok_and(|it| it.has_gate());
         let mut text = HEAD.to_owned();
-        if !line.has_gate() && !unit.has_gate_condition() {
+        if !line.has_gate() && (had_gate || !unit.has_gate_condition()) {
             check(machine, member, &unit, &line, old.is_none())?;
             text += &gate.start_line(member, &line);
         }
@@ -158,7 +183,7 @@ impl Gate {
 
     /// Returns the command that must stay, because `copy` has more than the unit and the gate would give.
     fn edited_command(
-        &mut self,
+        &self,
         unit: &UnitFiles,
         copy: &StartLine,
     ) -> Result<Option<String>, Failure> {
@@ -174,29 +199,37 @@ impl Gate {
         let Some(command) = rest.strip_prefix("-- ") else { return Ok(Some(value.clone())) };
         let kept = format!("{}{}", copy.prefix, systems::without_mark(command));
         let Ok(own) = unit.own_start() else { return Ok(Some(kept)) };
-        let (words, own_words) = (copy.member_words(), own.member_words());
-        if words == own_words {
+        if copy.member_words() == own.member_words() {
             return Ok(None);
         }
         if !own.is_newer_than(copy) {
             return Ok(Some(kept));
         }
-        let name = |word: &str| word.split('=').next().map(str::to_owned);
-        let is_lost = |word: &&&str| {
-            word.starts_with('-') && !own_words.iter().any(|it| name(it) == name(word))
-        };
+        // Nothing tells whether the copy was edited too. No word is shown, because any may be a secret.
         let (from, origin) = (self.path(GATE_DROP_IN), own.setting.file.display());
-        if let Some(lost) = words.iter().find(is_lost).and_then(|word| name(word)) {
-            return Err(refused(&format!(
-                "ExecStart= in {origin} has changed since it was copied into {from}, and only that copy has \
-                 {lost}; write the command that you want into both"
-            )));
+        Err(refused(&format!(
+            "ExecStart= in {origin} is newer than its copy in {from}, which the member runs, and the two \
+             differ; write the command that you want into both (in the copy, after the gate's `--`)"
+        )))
+    }
+
+    /// Saves the former drop-in under a name that systemd ignores, and never over another one.
+    fn save_former(&self, work: &mut Work<'_>) -> Result<(), Failure> {
+        let Some(text) = &self.former else { return Ok(()) };
+        let (machine, from) = (work.machine, self.path(GATE_DROP_IN));
+        let mut name = format!("{from}.old");
+        while machine.read(&name)?.is_some_and(|it| it != *text) {
+            name += ".old";
         }
-        self.notes.push(format!(
-            "From its next start, {} runs the newer command in {origin}, and no longer: {kept}",
-            self.unit
-        ));
-        Ok(None)
+        let (source, place) = (machine.path(&from), machine.path(&name));
+        if work.change("write", place.display()) {
+            let mode = source.metadata().map_err(failed(&source))?.mode() & 0o600;
+            let (folder, file) = split(&place);
+            let written = Dir::open(folder).and_then(|it| it.put(file, text.as_bytes(), mode));
+            written.map_err(failed(&place))?;
+        }
+        work.note(format!("The former {from} is kept as {name}, which systemd ignores."));
+        Ok(())
     }
 
     /// Writes the drop-ins.
@@ -204,6 +237,7 @@ impl Gate {
         if self.unit.is_empty() {
             return Ok(());
         }
+        self.save_former(work)?;
         let machine = work.machine;
         let mut kept = machine.read(&self.path(KEPT_DROP_IN))?.unwrap_or_default();
         let mut lines = String::new();

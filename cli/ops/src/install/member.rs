@@ -123,13 +123,17 @@ impl Member {
         // A gate in front of the command is root, and reaches any agent.
         let unit = self.files.as_ref().filter(|it| !it.has_gate_condition() || is_trusted);
         let of_unit = unit.map(UnitFiles::user);
+        // Only a gate that could not reach the agent otherwise changes its user, in the first run as in any other.
+        let needed =
+            unit.filter(|it| !it.has_gate_condition() && it.check_reaches("root").is_err());
+        let needed = needed.map(UnitFiles::user).filter(|user| user != "root");
         let is_installed = !is_trusted || machine.read(&rights::path(rights::MEMBER))?.is_some();
         let present = agent.filter(|_| is_installed).map(|agent| agent.user());
         self.user = machine
             .owners_user(Role::Agent)?
             .or_else(|| self.is_contained.then(|| "root".to_owned()))
+            .or(needed)
             .or_else(named)
-            .or_else(|| of_unit.clone().filter(|user| user != "root"))
             .or(present)
             .or(of_unit)
             .unwrap_or_else(|| "quorate-agent".to_owned());

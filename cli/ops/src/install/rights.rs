@@ -129,9 +129,8 @@ polkit.addRule(function (action, subject) {{
 fn written(work: &mut Work<'_>, member: &Member) -> Result<Vec<String>, Failure> {
     let machine = work.machine;
     let mut paths = Vec::from_iter(systems::written_folder(member));
-    let tables = member.value("adapter").and_then(toml::Value::as_table).into_iter().flatten();
-    for copies in tables.filter_map(|(_, table)| table.get("forensic_dir")?.as_str()) {
-        create(work, copies, &member.user)?;
+    for copies in copy_folders(member) {
+        create_as_agent(work, copies, &member.user)?;
         paths.push(copies.to_owned());
     }
     let list = [PROGRAM, "drill", "recovery", "--list-directories", "--config", AGENT_CONFIG];
@@ -155,23 +154,43 @@ fn written(work: &mut Work<'_>, member: &Member) -> Result<Vec<String>, Failure>
     Ok(paths)
 }
 
-/// Creates a directory for `user`, because systemd cannot make a missing one writable.
-fn create(work: &mut Work<'_>, directory: &str, user: &str) -> Result<(), Failure> {
-    let path = Path::new(directory);
-    if !work.machine.is_live() || !path.is_absolute() || path.exists() {
-        return Ok(());
+fn copy_folders(member: &Member) -> impl Iterator<Item = &str> {
+    let tables = member.value("adapter").and_then(toml::Value::as_table).into_iter().flatten();
+    tables.filter_map(|(_, table)| table.get("forensic_dir")?.as_str())
+}
+
+fn is_missing(machine: &Machine, path: &Path) -> bool {
+    machine.is_live() && path.is_absolute() && !path.exists()
+}
+
+/// Creates the folders for copies as root. Call it only for settings that the agent's user has never owned.
+pub(super) fn create_as_root(work: &mut Work<'_>, member: &Member) -> Result<(), Failure> {
+    let machine = work.machine;
+    for path in copy_folders(member).map(Path::new).filter(|it| is_missing(machine, it)) {
+        let real = quorate_member::host::disk_identity::resolved(path);
+        let is_safe = is_roots(path)
+            && is_roots(&real)
+            && !SYSTEM_FOLDERS.iter().any(|it| real.starts_with(it));
+        if let Some(account) = machine::account(&member.user).filter(|_| is_safe)
+            && work.change("create", path.display())
+        {
+            let made = Dir::create(&real, 0o700)
+                .and_then(|_| chown(&real, Some(account.uid), Some(account.gid)));
+            made.map_err(failed(path))?;
+        }
     }
-    let real = quorate_member::host::disk_identity::resolved(path);
-    let by_root =
-        is_roots(path) && is_roots(&real) && !SYSTEM_FOLDERS.iter().any(|it| real.starts_with(it));
-    if !work.change("create", directory) {
+    Ok(())
+}
+
+/// Creates a directory with the rights of `user`, who may have named it. systemd cannot make a missing one
+/// writable.
+fn create_as_agent(work: &mut Work<'_>, directory: &str, user: &str) -> Result<(), Failure> {
+    if !is_missing(work.machine, Path::new(directory)) || !work.change("create", directory) {
         return Ok(());
-    }
-    if let Some(account) = machine::account(user).filter(|_| by_root) {
-        let made = Dir::create(&real, 0o700)
-            .and_then(|_| chown(&real, Some(account.uid), Some(account.gid)));
-        return made.map_err(failed(path));
     }
     let made = work.machine.as_agent(&["mkdir", "-p", "-m", "700", "--", directory]).transpose();
-    made.map(drop).map_err(|it| it.help(format!("create {directory} for the user {user}")))
+    let help = format!(
+        "if you have set this `forensic_dir`, create {directory} for the user {user}, and repeat this command"
+    );
+    made.map(drop).map_err(|it| it.help(help))
 }
