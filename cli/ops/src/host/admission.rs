@@ -264,10 +264,9 @@ impl Host<'_> {
         let (source, path) = (&self.file.path, self.unit_path());
         let source = source.canonicalize().map_err(|why| Failure::file(source, why))?;
         // The file chooses commands that run as root, and nobody would see the unit read it.
-        let is_roots = |path: &Path| {
-            let is_closed = |mode: u32| mode & 0o022 == 0 || mode & 0o1000 != 0;
-            path.metadata().is_ok_and(|it| it.uid() == 0 && is_closed(it.mode()))
-        };
+        // A sticky directory is no exception: once the file is gone from /tmp, anybody can put one there.
+        let is_roots =
+            |path: &Path| path.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
         if !source.ancestors().all(is_roots) {
             report.warnings.push(format!(
                 "other users than root can change {}, so no service completes this host: repeat this \
