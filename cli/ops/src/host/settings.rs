@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
 use super::folder::{Config, Folder};
-use super::{Host, Report};
+use super::{Host, ROLES, Report};
 use crate::description::{Files, Surroundings};
 use crate::failure::Failure;
 use crate::install::Dir;
@@ -24,6 +24,8 @@ use crate::join::Admission;
 use crate::join::accept::is_configuration;
 
 const FORMAT: &str = "quorate-rendered/v1";
+/// The keys that say where a daemon's store and keys are. Taking an edit back could start it on a stale copy.
+const PLACES: [&str; 5] = ["data_dir", "charter", "vote_key", "cosign_key", "tls"];
 
 /// The last rendering of one folder.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -245,12 +247,17 @@ impl Merge<'_> {
             return if self.keeps(name.to_owned(), last == Some(new)) { present } else { new }
                 .into();
         };
+        let is_main = ROLES.iter().any(|role| name == format!("{role}.toml"));
+        let decided = |mut all: Table| {
+            all.retain(|key, _| !is_main || !PLACES.contains(&key));
+            all
+        };
         let mut merged = own.clone();
         self.table(
             &format!("{name}: "),
             &mut merged,
-            &last.and_then(table).unwrap_or_default(),
-            &wanted,
+            &decided(last.and_then(table).unwrap_or_default()),
+            &decided(wanted.clone()),
         );
         match (merged == own, merged == wanted) {
             (true, _) => present.to_owned(),
@@ -260,7 +267,9 @@ impl Merge<'_> {
     }
 
     fn table(&mut self, prefix: &str, own: &mut Table, last: &Table, new: &Table) {
-        own.retain(|key, _| new.contains_key(key) || !last.contains_key(key));
+        own.retain(|key, value| {
+            new.contains_key(key) || last.get(key).is_none_or(|before| withdraw(value, before))
+        });
         for (key, wanted) in new {
             let (path, before) = (format!("{prefix}{key}"), last.get(key));
             match (own.get_mut(key), wanted) {
@@ -281,6 +290,13 @@ impl Merge<'_> {
         self.kept.extend(keeps.then_some(path));
         keeps
     }
+}
+
+/// Takes what the file has `rendered` out of `own`. Returns whether keys of the owner are left.
+fn withdraw(own: &mut Value, rendered: &Value) -> bool {
+    let (Value::Table(own), Value::Table(rendered)) = (own, rendered) else { return false };
+    own.retain(|key, value| rendered.get(key).is_none_or(|before| withdraw(value, before)));
+    !own.is_empty()
 }
 
 #[cfg(test)]
@@ -310,6 +326,16 @@ mod tests {
         assert!(record.kept.is_empty());
         let (text, _) = merged(Some(&record), &text, "t = { a = 2 }");
         assert_eq!(table(&text), table("own = 1\nt = { a = 2 }"));
+    }
+
+    #[test]
+    fn a_moved_store_and_the_owners_keys_in_a_dropped_table_stay() {
+        let table = |text: &str| text.parse::<Table>().unwrap();
+        let first = "data_dir = 'data'\nsinks.pager.a = 1";
+        let (_, record) = merged(None, first, first);
+        let present = "data_dir = '/srv'\nsinks.pager.a = 1\nsinks.own.a = 2";
+        let (text, _) = merged(Some(&record), present, "data_dir = 'data'");
+        assert_eq!(table(&text), table("data_dir = '/srv'\nsinks.own.a = 2"));
     }
 
     #[test]
