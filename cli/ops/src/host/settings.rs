@@ -44,8 +44,8 @@ pub(crate) struct Update {
     /// The name of each file that changes, with its present and its new text.
     edits: Vec<(String, Option<String>, Option<String>)>,
     record: Record,
-    is_recorded: bool,
-    is_adoption: bool,
+    /// The record before this update, unless the folder is being adopted.
+    last: Option<Record>,
 }
 
 impl Record {
@@ -165,12 +165,7 @@ impl Update {
             }
         }
         record.kept = merge.kept;
-        Ok(Self {
-            edits,
-            is_adoption: last.is_none(),
-            is_recorded: last.as_ref() == Some(&record),
-            record,
-        })
+        Ok(Self { edits, record, last })
     }
 
     pub(crate) fn changes_settings(&self) -> bool {
@@ -178,7 +173,7 @@ impl Update {
     }
 
     pub(super) fn describe(&self, folder: &Folder, is_dry_run: bool, report: &mut Report) {
-        if self.is_adoption {
+        if self.last.is_none() {
             report.changes.push(format!("adopt {}", folder.path.display()));
         }
         if !self.record.kept.is_empty() {
@@ -201,7 +196,7 @@ impl Update {
     /// Writes the new texts. An adopted file is kept as it was too, with its comments.
     pub(crate) fn apply(&self, folder: &Folder) -> Result<(), Failure> {
         for (name, present, new) in &self.edits {
-            if let Some(present) = present.as_ref().filter(|_| self.is_adoption) {
+            if let Some(present) = present.as_ref().filter(|_| self.last.is_none()) {
                 put(folder, &format!("{name}.before-up"), Some(present))?;
             }
             put(folder, name, new.as_deref())?;
@@ -209,13 +204,15 @@ impl Update {
         Ok(())
     }
 
+    /// Restores the texts and their record. Otherwise a key that returns would pass for the owner's.
     pub(super) fn undo(&self, folder: &Folder) -> Result<(), Failure> {
-        self.edits.iter().try_for_each(|(name, old, _)| put(folder, name, old.as_deref()))
+        self.edits.iter().try_for_each(|(name, old, _)| put(folder, name, old.as_deref()))?;
+        self.last.as_ref().map_or(Ok(()), |last| last.write(folder))
     }
 
     /// Records the rendering, once the daemon has accepted it.
     pub(crate) fn commit(&self, folder: &Folder) -> Result<(), Failure> {
-        if self.is_recorded { Ok(()) } else { self.record.write(folder) }
+        if self.last.as_ref() == Some(&self.record) { Ok(()) } else { self.record.write(folder) }
     }
 }
 
