@@ -176,6 +176,13 @@ impl Host<'_> {
             let what = format!("{name} is in {}, but this machine in {network}", self.file.network);
             return Err(differs(self.own.line, what));
         }
+        // The agent would lose its owner's `[consent]`, and take those operators from a charter.
+        if folder.role == Role::Agent && charter.has_parties() && self.own.party.is_none() {
+            let why = format!("the charter has parties, and the file gives {name} none");
+            return Err(self.file.refuse(self.own.line, why).help(
+                "add `party` to each operator and host, as `quorate apply --export` writes it",
+            ));
+        }
         let (key, has_store) = match &config {
             Config::Coordinator(it) => (&it.cosign_key, has_files(&it.data_dir)),
             Config::Agent(it) => (&it.vote_key, journal_path(&it.data_dir).exists()),
