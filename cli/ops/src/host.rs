@@ -30,7 +30,7 @@ pub use self::turn::await_turn;
 use crate::background;
 use crate::description::{self, DeploymentFile};
 use crate::failure::Failure;
-use crate::install::Machine;
+use crate::install::{Dir, Machine};
 
 /// The roles of a host, in the order in which their daemons start.
 pub const ROLES: [Role; 2] = [Role::Coordinator, Role::Agent];
@@ -125,7 +125,10 @@ impl<'a> Host<'a> {
         };
         let prepared = match (options.dry_run, directory.exists()) {
             (true, false) => Ok(()),
-            (_, _) => fs::create_dir_all(&directory)
+            (true, true) => quorate_platform::file::check_creatable(&directory),
+            // The daemons' users must pass through it, under any umask.
+            (false, false) if machine.is_some() => Dir::create(&directory, 0o755).map(drop),
+            (false, _) => fs::create_dir_all(&directory)
                 .and_then(|()| quorate_platform::file::check_writable(&directory)),
         };
         prepared.map_err(|why| {
