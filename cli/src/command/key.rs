@@ -21,7 +21,6 @@ pub(crate) enum Verb {
     #[command(after_help = "\
 Examples:
   quorate key generate --name example.org/prod/operator/ana --out ana.pem
-  quorate key generate --name example.org/prod/coordinator/4 --purpose cosign --out cosign.pem
   quorate key generate --name example.org/prod/operator/ben --ssh-key ben.pub --out ben/key.pem")]
     Generate(GenerateArgs),
     /// Show a public key
