@@ -293,8 +293,9 @@ impl Apply<'_> {
         }
     }
 
-    /// Delivers the grants of listed newcomers. A request that merely stays in the file is answered only
-    /// under the charter that added it, because its TLS key may have been replaced since.
+    /// Delivers the grants of listed newcomers. Unless `--fingerprint` names a request, it is answered
+    /// only under the charter that added it: its TLS key or its journal may have been replaced since, and
+    /// anybody can serve the old line at a door.
     async fn hand_out(
         &self,
         delivery: &Delivery<'_>,
@@ -306,21 +307,30 @@ impl Apply<'_> {
             return Ok(());
         }
         let mut listed = Vec::from_iter(all.iter().filter(|it| it.request.is_listed_in(charter)));
-        let is_asked =
-            |it: &Applicant| it.door.is_some() || self.fingerprints.contains(&it.fingerprint());
+        let is_given = |it: &Applicant| self.fingerprints.contains(&it.fingerprint());
         let before = charter.epoch.get().saturating_sub(1);
         if let Some(session) =
-            delivery.session.filter(|_| before > 0 && !listed.iter().all(|it| is_asked(it)))
+            delivery.session.filter(|_| before > 0 && !listed.iter().all(|it| is_given(it)))
         {
             let before = join::signed_charter(session, before).await?.statement;
-            listed.retain(|it| is_asked(it) || !it.request.is_listed_in(&before));
+            let is_old = |it: &Applicant| !is_given(it) && it.request.is_listed_in(&before);
+            let waiting = listed.iter().filter(|it| it.door.is_some() && is_old(it));
+            applied.warnings.extend(waiting.map(|it| {
+                format!(
+                    "the door of {} shows a request that an earlier charter has admitted, so this run \
+                     gives it no grant; if that host still waits for one, add --fingerprint with what \
+                     `quorate up` prints there",
+                    it.name
+                )
+            }));
+            listed.retain(|it| !is_old(it));
         }
         let mut delivered = Box::pin(delivery.deliver(&listed)).await?;
         // The founders' requests stay in the file long after they were answered.
         let is_news = |name: &MemberId| {
             before > 0
                 || self.out.is_some()
-                || listed.iter().any(|it| it.name == *name && is_asked(it))
+                || listed.iter().any(|it| it.name == *name && (it.door.is_some() || is_given(it)))
         };
         delivered.granted.retain(|(name, _)| is_news(name));
         delivered.lacking.retain(is_news);
