@@ -50,6 +50,8 @@ pub struct Options {
     pub grant: Option<PathBuf>,
     /// Whether it only reports what it would change.
     pub dry_run: bool,
+    /// Whether the caller repeats the run while the host waits.
+    pub wait: bool,
 }
 
 /// What a run has done, or would do.

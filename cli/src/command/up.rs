@@ -207,11 +207,11 @@ pub(crate) fn up(args: UpArgs, env: &Env) -> CommandResult {
         Some(Replaced::Coordinator) => vec![Role::Coordinator],
         Some(Replaced::Agent) => vec![Role::Agent],
     };
-    let options = Options { host, into, no_start, replace, grant, dry_run };
+    let wait = wait || confirm::can_ask() && !(no_wait || no_start || dry_run);
+    let options = Options { host, into, no_start, replace, grant, dry_run, wait };
     let source = DeploymentFile::locate(&path);
     if DeploymentFile::read(&source)?.trial.is_none() {
-        let waits = wait || confirm::can_ask() && !(no_wait || no_start || dry_run);
-        return host::up(&source, options, waits, env);
+        return host::up(&source, options, wait, env);
     }
     refuse_host_flags("a trial on one machine")?;
     if !source.ends_with(FILE) {

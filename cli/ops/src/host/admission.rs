@@ -9,10 +9,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
-use quorate_attest::shell;
+use quorate_attest::{redact, shell};
 use quorate_coordinator::storage::letters::{Letter, Letters};
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Role;
+use quorate_systems::system_file::SystemFile;
+use toml::{Table, Value};
 
 use super::folder::State;
 use super::{Host, Report};
@@ -48,7 +50,14 @@ impl Host<'_> {
             return Ok(());
         };
         let doors = Doors::find(&self.file.network, door.address()).await;
-        let found = Box::pin(self.find_grant(&newcomer, &trust, &doors)).await;
+        let mut found = Box::pin(self.find_grant(&newcomer, &trust, &doors)).await;
+        // Others decide what a fetch returns, and the right grant may still follow.
+        let may_follow = self.options.wait && self.options.grant.is_none() && !saved.exists();
+        if may_follow && let Err(failure) = &found {
+            let help = failure.help.as_deref().unwrap_or_default();
+            report.waiting_for = Some(format!("another grant, because {failure}; {help}"));
+            found = Ok(None);
+        }
         if let Ok(Some(admission)) = &found {
             self.accept(&newcomer, admission, report)?;
             if self.options.dry_run {
@@ -263,15 +272,12 @@ impl Host<'_> {
         let Some(machine) = &self.machine else { return Ok(()) };
         let (source, path) = (&self.file.path, self.unit_path());
         let source = source.canonicalize().map_err(|why| Failure::file(source, why))?;
-        // The file chooses commands that run as root, and nobody would see the unit read it.
-        // A sticky directory is no exception: once the file is gone from /tmp, anybody can put one there.
-        let is_roots =
-            |path: &Path| path.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0);
-        if !source.ancestors().all(is_roots) {
+        // These files choose commands that run as root, and nobody would see the unit read them.
+        if let Some(open) = inputs(&source)?.iter().find(|it| !only_root_writes(it)) {
             report.warnings.push(format!(
                 "other users than root can change {}, so no service completes this host: repeat this \
                  command after `quorate apply`, or keep the file in {}",
-                source.display(),
+                open.display(),
                 self.directory.display()
             ));
             return self.remove_unit(report);
@@ -311,4 +317,32 @@ impl Host<'_> {
         fs::remove_file(&path).map_err(|why| Failure::file(&path, why))?;
         machine.systemctl(&["daemon-reload"]).map(drop)
     }
+}
+
+/// Returns `source` with the system files and playbooks that a command which reads it there reads too.
+fn inputs(source: &Path) -> Result<Vec<PathBuf>, Failure> {
+    let written = files::read_edited(source)?.parse::<Table>();
+    let written = written.map_err(|why| Failure::file(source, redact::parser_message(&why)))?;
+    let mut all = vec![source.to_owned()];
+    let clusters = written.get("cluster").and_then(Value::as_table);
+    for cluster in clusters.into_iter().flat_map(Table::values) {
+        let system = cluster.get("system").and_then(Value::as_str);
+        let system = system.filter(|it| !SystemFile::is_shipped(it));
+        let playbooks = cluster.get("playbooks").and_then(Value::as_array);
+        let names = playbooks.into_iter().flatten().filter_map(Value::as_str).chain(system);
+        all.extend(names.map(|name| file::parent(source).join(name)));
+    }
+    Ok(all)
+}
+
+/// Returns whether only root can change the file at the absolute `path`, or any step on the way to it.
+/// Unlike the installer's check, it trusts no group. A sticky directory is no exception either: once the
+/// file is gone from /tmp, anybody can put one there.
+fn only_root_writes(path: &Path) -> bool {
+    let is_closed = |step: &Path| match fs::read_link(step) {
+        Ok(target) => only_root_writes(&file::parent(step).join(target)),
+        Err(_) => step.metadata().is_ok_and(|it| it.uid() == 0 && it.mode() & 0o022 == 0),
+    };
+    // A loop of links does not exist, so the recursion ends.
+    path.exists() && path.ancestors().all(is_closed)
 }
