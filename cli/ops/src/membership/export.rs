@@ -1,6 +1,6 @@
 //! Writes the file of a deployment that has none, so that it differs in nothing from the charter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::{AgentLine, Charter, ClusterLine};
@@ -243,7 +243,7 @@ fn add_settings(
         own.retain(|key, _| !FIXED.contains(&key) && !DERIVED.contains(&key));
         Some(own)
     };
-    let (mut sinks, mut unread) = (Table::new(), Vec::<&MemberId>::new());
+    let (mut each, mut unread, mut texts) = (Vec::new(), Vec::<&MemberId>::new(), BTreeSet::new());
     for (host, place) in file.hosts.iter().zip(places) {
         let mut is_read = true;
         if host.member.is_some() {
@@ -258,24 +258,29 @@ fn add_settings(
             let rendered = file.coordinator_files(host, id, &around).ok();
             let rendered = rendered
                 .and_then(|files| settings(&|name| files.get(name).cloned(), "coordinator.toml"));
-            let found = own(of_coordinators.get(&id), rendered);
+            let mut found = own(of_coordinators.get(&id), rendered);
             is_read &= found.is_some();
+            each.extend(found.as_mut().map(take_sinks));
             let mut found = found.unwrap_or_default();
-            if let Some(Value::Table(notify)) = found.get_mut("notify")
-                && let Some(Value::Table(more)) = notify.remove("sinks")
-            {
-                sinks.extend(more);
-            }
             found.retain(|_, value| value.as_table().is_none_or(|table| !table.is_empty()));
             place.coordinator_settings = found;
         }
         unread.extend((!is_read).then_some(&host.name));
-    }
-    if unread.len() < file.hosts.len() {
-        warnings.push(
-            "it has the daemons' own settings; check them for secrets before you share it"
-                .to_owned(),
+        let table = format!("host.{}", host.name);
+        find_texts(&format!("{table}.agent"), &place.agent, &mut texts);
+        find_texts(
+            &format!("{table}.coordinator_settings"),
+            &place.coordinator_settings,
+            &mut texts,
         );
+    }
+    let sinks = merge_sinks(&each, warnings);
+    find_texts("sink", &sinks, &mut texts);
+    if !texts.is_empty() {
+        warnings.push(format!(
+            "it has the daemons' own settings; check them for secrets before you share it: {}",
+            Vec::from_iter(texts).join(", ")
+        ));
     }
     if !unread.is_empty() {
         let names = Vec::from_iter(unread.iter().map(|it| it.as_str())).join(", ");
@@ -285,6 +290,43 @@ fn add_settings(
         ));
     }
     Table::from_iter((!sinks.is_empty()).then(|| ("sink".to_owned(), sinks.into())))
+}
+
+/// Takes the sinks out of a coordinator's settings.
+fn take_sinks(settings: &mut Table) -> Table {
+    let notify = settings.get_mut("notify").and_then(Value::as_table_mut);
+    match notify.and_then(|it| it.remove("sinks")) {
+        Some(Value::Table(sinks)) => sinks,
+        _ => Table::new(),
+    }
+}
+
+/// Returns the sinks of all coordinators, and warns of those that are not the same on `each`.
+fn merge_sinks(each: &[Table], warnings: &mut Vec<String>) -> Table {
+    let all: Table = each.iter().flat_map(Table::clone).collect();
+    for (name, sink) in &all {
+        if each.iter().any(|own| own.get(name) != Some(sink)) {
+            warnings.push(format!(
+                "the coordinators differ in the sink {name}, and [sink.{name}] gives all of them that \
+                 of the last host which has it; check it, or move it into each host's coordinator_settings"
+            ));
+        }
+    }
+    all
+}
+
+/// Collects the keys below `prefix` that may hold a secret. No look tells a password from another text,
+/// so those are all that have one, except a type and the path of a file.
+fn find_texts(prefix: &str, table: &Table, found: &mut BTreeSet<String>) {
+    for (key, value) in table {
+        for one in value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice) {
+            if let Value::Table(inner) = one {
+                find_texts(&format!("{prefix}.{key}"), inner, found);
+            } else if (one.is_str() || one.is_array()) && key != "type" && !key.ends_with("_file") {
+                found.insert(format!("{prefix}.{key}"));
+            }
+        }
+    }
 }
 
 /// Reads the settings in the subfolders of `folders` that belong to the deployment of `charter`: the
