@@ -160,7 +160,10 @@ impl Update {
             // An empty file only stands for its directory, and is no reason for a restart.
             let is_needless = text.as_deref() == Some("")
                 && name.rsplit_once('/').is_some_and(|(above, _)| folder.path.join(above).is_dir());
-            if text != present && !is_needless {
+            // A file that is no longer rendered goes only if all of it came from the last rendering.
+            let rendered = last.as_ref().and_then(|it| it.files.get(name));
+            let is_owners = text.is_none() && present.as_ref() != rendered;
+            if text != present && !is_needless && !is_owners {
                 edits.push((name.clone(), present, text));
             }
         }
