@@ -210,8 +210,9 @@ impl Host<'_> {
                 let recorded = |charter: &Charter| charter.coordinator_addresses().remove(&it.id);
                 let own = recorded(&charter).or_else(|| config.coordinators().remove(&it.id));
                 let (own, wanted) = (own.map(|it| it.client).unwrap_or_default(), wanted.client());
-                let is_moved = |now: Charter| recorded(&now).is_some_and(|it| it.client == wanted);
-                if own == wanted || Box::pin(folder.charter_in_force()).await.is_some_and(is_moved)
+                let is_same = |address: &str| address.eq_ignore_ascii_case(&wanted);
+                let is_moved = |now: Charter| recorded(&now).is_some_and(|it| is_same(&it.client));
+                if is_same(&own) || Box::pin(folder.charter_in_force()).await.is_some_and(is_moved)
                 {
                     return Ok(());
                 }

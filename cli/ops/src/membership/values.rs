@@ -97,9 +97,12 @@ fn move_members(
         };
         let Some(client) = cluster.address(&name).map(|it| it.to_string()) else { continue };
         let port = recorded.agent.parse::<HostPort>().ok().map(|it| it.port);
-        if recorded.client != client || port != Some(host.agent_port) {
+        let agent = host.agent_address().to_string();
+        // A coordinator's host has that one's address, which need not be the recorded one of its agent.
+        let has_moved = host.coordinator.is_none() && !recorded.agent.eq_ignore_ascii_case(&agent);
+        if recorded.client != client || port != Some(host.agent_port) || has_moved {
             let probes = member.probe.lines().map(str::to_owned).collect();
-            let moved = MemberAddress { client, agent: host.agent_address().to_string(), probes };
+            let moved = MemberAddress { client, agent, probes };
             let set = draft.set_member_address(&cluster.name, &name, &moved);
             set.map_err(|why| file.refuse(host.line, format!("its addresses: {why}")))?;
         }
