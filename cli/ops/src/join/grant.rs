@@ -237,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_frozen_grants_of_both_versions_keep_their_fingerprints() {
+    fn the_frozen_grants_of_older_versions_keep_their_fingerprints() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
         for (folder, has_certificate) in [("join", false), ("grant-2", true)] {
             let folder = fixtures.join(folder);
@@ -247,5 +247,19 @@ mod tests {
             assert_eq!(grant.fingerprint().to_string(), frozen.trim());
             assert_eq!(grant.roles[1].member_certificate.is_some(), has_certificate);
         }
+    }
+
+    #[test]
+    fn the_frozen_grant_of_version_3_keeps_its_fingerprint_without_the_charters_signatures() {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/grant-3");
+        let stored = crate::files::read_bytes(&folder.join("n1.grant")).unwrap();
+        let mut grant = Envelope::open(&stored).unwrap();
+        let frozen = crate::files::read_edited(&folder.join("grant.fingerprint")).unwrap();
+        assert_eq!(grant.format, "quorate-join-grant/v3");
+        assert_eq!(grant.fingerprint().to_string(), frozen.trim());
+        assert!(grant.roles[1].member_certificate.is_some());
+        let end = grant.charter.trim_end().rfind('\n').unwrap();
+        grant.charter.truncate(end + 1);
+        assert_eq!(grant.fingerprint().to_string(), frozen.trim());
     }
 }
