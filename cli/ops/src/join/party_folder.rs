@@ -12,10 +12,7 @@ use quorate_attest::key::VerifierKey;
 use super::draft::listed;
 use super::request::Request;
 use crate::failure::Failure;
-use crate::tls::{self, Authority};
-
-const AUTHORITY_FOLDER: &str = "authority";
-const AUTHORITY_KEY: &str = "ca.key";
+use crate::tls::{self, AUTHORITY_FOLDER, AUTHORITY_KEY, Authority};
 
 /// The TLS authority of this host's party.
 pub(super) struct OwnAuthority {

@@ -152,7 +152,6 @@ impl Founder {
             door: None,
             is_named: true,
             party: None,
-            at: 1,
         }
     }
 

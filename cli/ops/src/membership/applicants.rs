@@ -23,8 +23,6 @@ pub struct Applicant {
     pub is_named: bool,
     /// The organisation that owns it.
     pub party: Option<Domain>,
-    /// The line of its table.
-    pub at: usize,
 }
 
 impl Applicant {
@@ -135,7 +133,6 @@ pub(crate) fn among(
             request,
             door,
             party: host.party.clone(),
-            at: host.line,
         });
     }
     Ok(all)
@@ -162,5 +159,5 @@ fn of_operator(
         .help(format!("have {name} run `quorate apply --as {name}` with this file"))
     })?;
     let line = line.clone();
-    Ok(Applicant { name, line, request, door: None, is_named: true, party, at: operator.line })
+    Ok(Applicant { name, line, request, door: None, is_named: true, party })
 }

@@ -21,9 +21,6 @@ use crate::join::{Admission, Newcomer, Roles, Settings};
 use crate::session::{self, CLIENT_CONFIG, Context, Options};
 use crate::{files, tls};
 
-const AUTHORITY: &str = "authority";
-const AUTHORITY_KEY: &str = "ca.key";
-
 /// The folder of one operator of one deployment. It need not exist yet.
 #[derive(Debug, Clone)]
 pub struct Seat {
@@ -85,7 +82,7 @@ impl Seat {
 
     /// Returns the folder for an authority that this operator makes.
     pub fn authority(&self) -> PathBuf {
-        self.directory.join(AUTHORITY)
+        self.directory.join(tls::AUTHORITY_FOLDER)
     }
 
     /// Returns the operator's table.
@@ -208,7 +205,7 @@ pub fn folders(given: Option<&Path>, context: &Context) -> Vec<PathBuf> {
     let own = context
         .identity
         .as_ref()
-        .and_then(|it| Some(it.canonicalize().ok()?.with_file_name(AUTHORITY)));
+        .and_then(|it| Some(it.canonicalize().ok()?.with_file_name(tls::AUTHORITY_FOLDER)));
     let all = [given.map(Path::to_owned), own, context.folder.clone(), context.identity.clone()];
     all.into_iter().flatten().collect()
 }
@@ -220,7 +217,8 @@ pub fn authority_folder(given: Option<&Path>, context: &Context) -> Option<PathB
     let trusted = context.identity.as_deref().map(digests).unwrap_or_default();
     // A founder may have made one that the deployment then did without.
     let is_usable = |folder: &PathBuf| {
-        folder.join(AUTHORITY_KEY).exists() && digests(folder).iter().any(|it| trusted.contains(it))
+        folder.join(tls::AUTHORITY_KEY).exists()
+            && digests(folder).iter().any(|it| trusted.contains(it))
     };
     given.map(Path::to_owned).or_else(|| folders(None, context).into_iter().find(is_usable))
 }

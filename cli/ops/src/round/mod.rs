@@ -227,7 +227,8 @@ impl<D: Document> Round<D> {
     }
 }
 
-fn short_names<'a>(names: impl Iterator<Item = &'a KeyName>) -> Vec<String> {
+/// Returns the last parts of `names`, sorted and each once.
+pub(crate) fn short_names<'a>(names: impl Iterator<Item = &'a KeyName>) -> Vec<String> {
     Vec::from_iter(BTreeSet::from_iter(names.map(|name| last(name.as_str()).to_owned())))
 }
 

@@ -10,7 +10,9 @@ use super::{AUTHORITIES, Authority, REPLACE_AUTHORITY, Request, info};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 
-const AUTHORITY_KEY: &str = "ca.key";
+pub(crate) const AUTHORITY_KEY: &str = "ca.key";
+/// The folder of an authority that an operator or a party keeps beside its identities.
+pub(crate) const AUTHORITY_FOLDER: &str = "authority";
 const DAY_SECONDS: u64 = 86_400;
 
 /// Creates an authority in `directory`, which is created if it is missing.

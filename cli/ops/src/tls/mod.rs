@@ -24,6 +24,7 @@ use quorate_platform::tls::{TlsError, certificates};
 use rustix::fs::{Mode, OFlags};
 use rustls::pki_types::CertificateDer;
 
+pub(crate) use self::authority::{AUTHORITY_FOLDER, AUTHORITY_KEY};
 pub use self::authority::{authority, create_authority, issue};
 pub(crate) use self::install::{check_trust, has_issued};
 pub use self::install::{install, parse_authorities, trust};

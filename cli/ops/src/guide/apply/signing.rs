@@ -1,6 +1,5 @@
 //! The screen, the prompt and the round of `quorate apply`.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
@@ -17,14 +16,15 @@ use crate::guide::arm;
 use crate::guide::confirm::{Danger, Question};
 use crate::join::{may_grant, signed_charter};
 use crate::membership::{Applicant, Delivery};
-use crate::round::{AMENDMENTS, Round};
+use crate::round::{AMENDMENTS, Round, short_names};
 use crate::session::Session;
+use crate::signing::Signer;
 use crate::tls;
 
 /// Returns `delivery` without its authority if the key of that is not there. A founder's folder has one
 /// only if this founder signed first.
 pub(super) fn with_key<'a>(delivery: &Delivery<'a>) -> Delivery<'a> {
-    let is_there = |it: &&Path| delivery.session.is_some() || it.join("ca.key").exists();
+    let is_there = |it: &&Path| delivery.session.is_some() || it.join(tls::AUTHORITY_KEY).exists();
     Delivery { authority: delivery.authority.filter(is_there), ..*delivery }
 }
 
@@ -44,7 +44,8 @@ impl Apply<'_> {
             delivery.signers.iter().all(|own| charters().any(|it| may_grant(it, own.vkey())));
         let has_signed = !delivery.signers.is_empty()
             && delivery.signers.iter().all(|it| round.is_signed_by(it.vkey()));
-        for other in others.iter().filter(|it| it.signers() != names(delivery)) {
+        let names = short_names(delivery.signers.iter().map(Signer::name));
+        for other in others.iter().filter(|it| it.signers() != names) {
             applied.warnings.push(differing(other, round.text()));
         }
         self.show(round, delivery.file, new, applied)?;
@@ -274,12 +275,6 @@ impl Apply<'_> {
         applied.changed = true;
         Ok(true)
     }
-}
-
-/// Returns the short names of the caller's keys, sorted.
-fn names(delivery: &Delivery<'_>) -> Vec<String> {
-    let names = delivery.signers.iter().map(|it| last(it.name().as_str()).to_owned());
-    Vec::from_iter(BTreeSet::from_iter(names))
 }
 
 /// Says how the text that `other` signers have passed on differs from the caller's `own`.

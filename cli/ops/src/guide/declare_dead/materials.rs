@@ -11,12 +11,13 @@ use crate::deployment::HostPort;
 use crate::description::{DeploymentFile, FILE};
 use crate::failure::Failure;
 use crate::join::{self, Standing};
-use crate::membership;
+use crate::{membership, tls};
 
 impl Guide<'_> {
     /// Returns the folder with the authority's key, if this machine has it.
     pub(super) fn authority(&self) -> Option<PathBuf> {
-        let given = self.args.deployment.as_deref().filter(|it| it.join("ca.key").exists());
+        let given =
+            self.args.deployment.as_deref().filter(|it| it.join(tls::AUTHORITY_KEY).exists());
         membership::authority_folder(given, &self.session.context)
     }
 
