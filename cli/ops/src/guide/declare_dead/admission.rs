@@ -13,6 +13,7 @@ use quorate_proto::pb::v1::ProposalState;
 use quorate_proto::planner::Agenda;
 
 use super::attested::Attested;
+use super::materials::with_help;
 use super::reporter::Turn;
 use super::{Guide, names};
 use crate::description::{DeploymentFile, Host};
@@ -71,7 +72,8 @@ impl Guide<'_> {
             Ok(file) => Box::pin(self.admit_from(&file, (&in_force, &standing), agenda)).await,
             // Old hosts return without it.
             Err(failure) if !is_named => {
-                self.reporter.note(format!("warning: no new host can be admitted: {failure}"));
+                let why = with_help(&failure);
+                self.reporter.note(format!("warning: no new host can be admitted: {why}"));
                 Ok(None)
             }
             Err(failure) => Err(failure),
@@ -120,6 +122,17 @@ impl Guide<'_> {
         let obstacle = self.obstacle(&new, unknown, agenda);
         new.retain(|it| named.is_empty() || it.host.is_named);
         if listed.is_empty() && new.is_empty() && obstacle.is_none() {
+            // An admitted host has closed its door, so its fingerprint is unknown too.
+            let are_all_lost = agenda.dead.iter().all(|it| agenda.lost.contains(it));
+            if let Some(unknown) =
+                unknown.filter(|_| are_all_lost && self.memory.targets.is_empty())
+            {
+                self.reporter.note(format!(
+                    "warning: no host with the fingerprint {unknown} waits at an address of {}; \
+                     every operator's copy needs a new host's address",
+                    file.path.display()
+                ));
+            }
             return Ok(None);
         }
         let keys = self.keys()?;
@@ -214,6 +227,7 @@ impl Guide<'_> {
             self.console
                 .explain(&format!("The amendment for {} to sign:", last(signer.name().as_str())));
             draft.warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
+            Box::pin(self.warn_of_missing_sinks(delivery.file, standing, &applicants)).await;
             self.confirm_hosts(old, round.text(), new)?;
             let ahead = Delivery { charter: round.signed(), ..*delivery };
             Box::pin(ahead.prepare(&hosts(new))).await?;
