@@ -113,7 +113,7 @@ pub(super) fn without_mark(command: &str) -> String {
 /// Installs or removes the files that keep another manager from starting the member without its gate.
 pub(super) fn apply(work: &mut Work<'_>, member: &Member, is_armed: bool) -> Result<(), Failure> {
     let patch = include_str!("../../../../deploy/containers/etcd-quorate+json.yaml");
-    work.put(KUBEADM_PATCH, Some(patch).filter(|_| is_armed && is_under_kubeadm(member)))?;
+    work.put(KUBEADM_PATCH, (is_armed && is_under_kubeadm(member)).then_some(patch))?;
     let unit = member.unit.as_deref().unwrap_or_default();
     let cluster = unit.strip_prefix("postgresql@").and_then(|it| it.strip_suffix(".service"));
     let cluster = cluster
@@ -172,8 +172,8 @@ fn set_guard(work: &mut Work<'_>, top: &Dir, cluster: &Path, is_on: bool) -> Res
     let mut text =
         String::from_iter(old.split_inclusive('\n').filter(|line| !line.contains(GUARD)));
     if is_on {
-        let values = text.lines().filter_map(|line| line.trim().strip_prefix("pg_ctl_options"));
-        let value = values.last().unwrap_or_default().trim_start_matches([' ', '\t', '=']);
+        let mut values = text.lines().filter_map(|line| line.trim().strip_prefix("pg_ctl_options"));
+        let value = values.next_back().unwrap_or_default().trim_start_matches([' ', '\t', '=']);
         let options = match value.strip_prefix('\'') {
             Some(quoted) => quoted.split('\'').next(),
             None => value.split([' ', '#']).next(),

@@ -20,6 +20,9 @@ use crate::session::Session;
 use crate::signing::Signer;
 use crate::{files, tls};
 
+/// Grants, each with the fingerprint of its request.
+type Grants = Vec<(Digest, Grant)>;
+
 /// The inputs of the grants under one charter.
 #[derive(Clone, Copy)]
 pub struct Delivery<'a> {
@@ -109,7 +112,7 @@ impl<'a> Delivery<'a> {
 
     /// Returns the grants that operators have signed in advance. The oldest come first, so that all take
     /// the same if two founders have each made an authority.
-    pub(crate) async fn prepared(&self) -> Result<Vec<(Digest, Grant)>, Failure> {
+    pub(crate) async fn prepared(&self) -> Result<Grants, Failure> {
         let letters = self.post().await.fetch(&self.topic()).await?;
         Ok(letters.iter().flat_map(|letter| Grant::unbundle(letter, self.charter)).collect())
     }
@@ -129,10 +132,7 @@ impl<'a> Delivery<'a> {
     }
 
     /// Returns the signed grants that are of use to their owners, and warnings.
-    fn issue(
-        &self,
-        newcomers: &[&Applicant],
-    ) -> Result<(Vec<(Digest, Grant)>, Vec<String>), Failure> {
+    fn issue(&self, newcomers: &[&Applicant]) -> Result<(Grants, Vec<String>), Failure> {
         let charter = &self.charter.statement;
         let signer = self.signers.iter().find(|it| join::may_grant(charter, it.vkey()));
         let Some(signer) = signer.filter(|_| !newcomers.is_empty()) else {

@@ -178,7 +178,7 @@ fn place_of(charter: &Charter, agent: &AgentLine, record: &Record) -> Place {
     Place {
         name: name.to_owned(),
         address: listener.map_or(member.as_str(), |it| &it.host).to_owned(),
-        member: Some(format!("{cluster}/{member}")).filter(|_| !is_plain),
+        member: (!is_plain).then(|| format!("{cluster}/{member}")),
         agent_port: listener.map(|it| it.port),
         coordinator_id: charter.host_of(key.name()),
         party: party(charter, charter.party_of_member(cluster, member)),

@@ -95,9 +95,10 @@ impl Record {
         for (key, value) in
             table.iter_mut().filter(|(key, _)| *key == "system" || *key == "playbooks")
         {
-            let paths = match value {
-                Value::Array(all) => all.as_mut_slice(),
-                one => std::slice::from_mut(one),
+            let paths = if let Value::Array(all) = value {
+                all.as_mut_slice()
+            } else {
+                std::slice::from_mut(value)
             };
             for path in paths {
                 let name =

@@ -92,7 +92,7 @@ pub(super) fn sketch(
     }
     hosts.iter().for_each(|host| sketch.add_host(host));
     // The copies in the operators' folders must find the playbooks too.
-    let mut cluster = args.guarded.table(Some(args.dir.as_path()).filter(|_| folders.is_none()))?;
+    let mut cluster = args.guarded.table(folders.is_none().then_some(args.dir.as_path()))?;
     cluster.extend(own_system(args).map(|(name, _)| ("system".to_owned(), name.into())));
     cluster.insert("armed".to_owned(), (!args.common.watch).into());
     sketch.add(&["cluster", deployment.cluster.as_str()], cluster);

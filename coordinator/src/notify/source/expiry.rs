@@ -118,7 +118,18 @@ fn events<'a>(
         OPERATORS.event(own(true), (charter, announced(OPERATORS.topic)), now),
         AUTHORITY.event(authorities, (charter, announced(AUTHORITY.topic)), now),
     ];
-    events.into_iter().flatten().collect()
+    // A new leader cannot know of a renewal before it has met the holder.
+    let is_unseen = |short: &str| {
+        let name = format!("{}/{short}", charter.origin.network);
+        !seen.contains_key(&name) && names(charter).any(|it| it.as_str() == name)
+    };
+    let open = [HOSTS, OPERATORS, AUTHORITY].map(|group| {
+        announced(group.topic).filter(|it| {
+            it.kind == event::CERTIFICATE_EXPIRING
+                && event::detail(it, "names").split(' ').any(is_unseen)
+        })
+    });
+    events.into_iter().zip(open).filter_map(|(due, open)| due.or_else(|| open.cloned())).collect()
 }
 
 #[cfg(test)]
@@ -173,5 +184,7 @@ mod tests {
         assert!(urgent.severity == P1 && urgent.id != hosts.id && urgent.since == hosts.since);
         seen.values_mut().for_each(|it| *it = dates(700));
         assert_eq!(events(&seen, &charter, last, at(364)), []);
+        seen.remove(charter.coordinator[0].name().as_str());
+        assert_eq!(events(&seen, &charter, last, at(364))[0].id, hosts.id);
     }
 }

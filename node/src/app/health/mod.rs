@@ -229,22 +229,25 @@ impl HealthWatch {
             let named = system.or(disk).or(certificate).or_else(|| self.unreadable());
             named.or(failed_start).or(closed_rpc)
         };
-        let drift = self.drift.borrow().clone();
-        if health.condition == MemberCondition::Participating {
-            health.trouble =
-                health.trouble.or(drift).or_else(|| self.causes.borrow().ungated.clone());
-        } else if !is_shut_out
-            && !is_held
-            && !health.trouble.as_ref().is_some_and(Trouble::is_damage)
-        {
-            // Every other sign follows from a start that is refused, or from a port that has changed.
-            let explains = |it: &Trouble| [START_REFUSED, OTHER_PORT].contains(&it.cause.as_str());
-            health.trouble = drift.filter(explains).or(health.trouble);
-        }
+        self.add_drift(&mut health, is_shut_out || is_held);
         health.trouble = self.stops.run_while_shut_out().or(health.trouble);
         health.peers = self.identified(track.peers(reading));
         health.states.clone_from(&agent.chain().borrow().digests);
         Some(health.bounded())
+    }
+
+    /// Names a change of the member's set-up, unless `health` has a better cause.
+    fn add_drift(&self, health: &mut Health, is_kept_down: bool) {
+        let (drift, trouble) = (self.drift.borrow().clone(), health.trouble.take());
+        health.trouble = if health.condition == MemberCondition::Participating {
+            trouble.or(drift).or_else(|| self.causes.borrow().ungated.clone())
+        } else if is_kept_down || trouble.as_ref().is_some_and(Trouble::is_damage) {
+            trouble
+        } else {
+            // Every other sign follows from a start that is refused, or from a port that has changed.
+            let explains = |it: &Trouble| [START_REFUSED, OTHER_PORT].contains(&it.cause.as_str());
+            drift.filter(explains).or(trouble)
+        };
     }
 
     /// Returns the causes of `phase`. A new phase waits a moment for the state of the disk, so that a

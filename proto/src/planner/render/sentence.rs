@@ -234,9 +234,10 @@ impl Renderer {
                  it with its service manager. Then look again:"
             ),
             Reason::Unguarded => {
-                let address = match &step.operation {
-                    Operation::Join { address: Some(address), .. } => address.as_str(),
-                    _ => "HOST:PORT",
+                let address = if let Operation::Join { address: Some(at), .. } = &step.operation {
+                    at.as_str()
+                } else {
+                    "HOST:PORT"
                 };
                 format!(
                     "The system has a member that the charter lacks, so no agent guards it. In \

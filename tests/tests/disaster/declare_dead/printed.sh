@@ -35,7 +35,7 @@ take() {
         echo "typed: $machine ${words[*]}"
         cp prod/quorate.toml "$machine"
         (cd "$machine" && exec "${words[@]:1}" --host "$name" --into . --wait) >> "$machine.log" 2>&1 &
-        PIDS[$machine]=$!
+        PIDS+=(["$machine"]=$!)
         eventually grep -q 'fingerprint = ' "$machine.log"
     else
         # The operators take the fingerprints from the new hosts' screens.

@@ -23,6 +23,7 @@ propose_rejoin() {
     eventually reports n3 down
     quorate automation resume --reason 'n3 may rejoin'
     follow "$PAGE" 'Replace a host' '/rejoin/!d' 's/.*/eventually & -o json > proposal.json/'
+    # shellcheck disable=SC2034 # The scripts use it.
     ID=$(jq -r 'first(.. | .id? | strings)' proposal.json)
 }
 

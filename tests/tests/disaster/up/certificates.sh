@@ -5,7 +5,7 @@ found
 OLD=$(dirname "$(find ana -name ca.key)")
 everywhere() {
     local name
-    for name in ana ben chen; do eventually gives '.waiting | not' apply "$name" "$@"; done
+    for name in ana ben chen; do eventually gives '.waiting | not' apply "$name"; done
     for name in n1 n2 n3; do up "$name"; done
 }
 everywhere

@@ -10,13 +10,13 @@ for id in 1 2 3; do
 done
 stop_all() { kill "${PIDS[@]}"; }
 
-matches() { gives '(.changed or .waiting | not) and .changes == []' quorate apply "$@"; }
+matches() { gives '(.changed or .waiting | not) and .changes == []' quorate apply "$1"; }
 eventually matches prod
 gives '.changed and (.text | test("host.n1"))' quorate apply --export --dry-run
 [ ! -e quorate.toml ]
 gives .changed quorate apply --export
 gives '.changed | not' quorate apply --export
-matches
+matches .
 grep -qxF '[sink.script]' quorate.toml
 [ "$(grep -A 1 -xF '[host.n2.agent.probe]' quorate.toml | tail -n 1)" = 'failures = 7' ]
 [ "$(grep -c '^\[host\..*\.' quorate.toml)" = 1 ]

@@ -21,7 +21,7 @@ as() { XDG_CONFIG_HOME=$PWD/$1 quorate "${@:2}"; }
 up() { quorate up "${FILE:-quorate.toml}" --host "$1" --into "${INTO:-$1}" "${@:2}"; }
 
 # gives FILTER COMMAND…: the command succeeds, and its JSON passes the filter.
-gives() { "${@:2}" -o json > answer.json && jq -e "$1" answer.json > /dev/null || { cat answer.json; false; }; }
+gives() { { "${@:2}" -o json > answer.json && jq -e "$1" answer.json > /dev/null; } || { cat answer.json; false; }; }
 
 # apply OPERATOR [ARGUMENT…]
 apply() { as "$1" apply --as "$1" "--confirm=$NETWORK" --no-wait "${@:2}"; }
