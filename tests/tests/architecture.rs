@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing amendment round permit audit evidence checklist \
-         upgrade deployment background install door join description membership settle host local proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment renewal background install door join description membership settle host local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (

@@ -4,10 +4,12 @@
 //! line, prompts or prints; an operation that reports progress takes a callback, and the guided
 //! commands take a console.
 //!
-//! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`],
-//! [`session`], `mailbox`, [`signing`], [`amendment`], [`round`], [`permit`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`upgrade`], [`deployment`],
-//! [`renewal`], [`background`], [`local`], [`join`], [`proposal`],
-//! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`backup`]. Start with [`Session::open`].
+//! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`], [`session`],
+//! [`mailbox`], [`signing`], [`amendment`], [`round`], [`permit`], [`audit`], [`evidence`], [`checklist`],
+//! [`upgrade`], [`deployment`], [`renewal`], [`background`], [`install`], [`door`], [`join`],
+//! [`description`], [`membership`], [`settle`], [`host`], [`local`], [`proposal`], [`advice`], [`draft`],
+//! [`incarnation`], [`declare_dead`], [`hosts`], [`backup`], [`doctor`], [`guide`]. Start with
+//! [`Session::open`].
 
 pub mod advice;
 pub mod amendment;
