@@ -142,16 +142,17 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     let frozen = std::fs::read_to_string(fixtures.join("recovery.plan")).unwrap();
     let run = |text: &str, words: &[&str]| {
         std::fs::write(&plan, text).unwrap();
-        binary::run(&[&["recover"], words, &["--key", &key, "-o", "json"]].concat(), None)
+        binary::run(&[words, &["--key", &key, "-o", "json"]].concat(), None)
     };
     // A new plan raises the rules, so it is another plan and must not replace the signed one.
-    let refused = run(&frozen, &["plan", &collection, "--out", &plan]);
+    let refused = run(&frozen, &["recover", "plan", &collection, "--out", &plan]);
     assert!(manual::transcript(&refused).contains("FILE_EXISTS"), "{refused:?}");
     assert_eq!(std::fs::read_to_string(&plan).unwrap(), frozen);
 
     let again = format!("{plan}.again");
     let replan = |more: &[&str]| {
-        let output = run(&frozen, &[&["plan", &collection, "--out", &again], more].concat());
+        let output =
+            run(&frozen, &[&["recover", "plan", &collection, "--out", &again], more].concat());
         assert!(output.status.success(), "{}", manual::transcript(&output));
         serde_json::from_slice::<Value>(&output.stdout).unwrap()
     };
@@ -177,7 +178,7 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
         ("--param=method=restore", "a plan takes only copy, bump-revision and work-ms"),
         ("--survivor=n2", "which this plan says to power off"),
     ] {
-        let output = run(&frozen, &["plan", &collection, "--out", &plan, option]);
+        let output = run(&frozen, &["recover", "plan", &collection, "--out", &plan, option]);
         let said = manual::transcript(&output);
         assert!(output.status.code() == Some(2) && said.contains(cause), "{said}");
     }
