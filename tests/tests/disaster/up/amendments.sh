@@ -12,7 +12,7 @@ refused 'needs a confirmation' as ana apply
 gives '.changed and .waiting and .signers == ["ana"]' apply ana
 gives '.waiting and (.changed | not)' apply ana
 gives '.signers == ["ben"] and any(.warnings[]; test("ana signed another .* grace is 1m30s there and 9s here"))' apply ben other.toml
-gives '.epoch == "1"' as ana charter show
+gives '.charter.epoch == "1"' as ana charter show
 
 # Ana waits until Chen has signed.
 as ana apply -o json > waited.json &
