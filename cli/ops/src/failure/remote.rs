@@ -164,7 +164,7 @@ mod tests {
         {
             let failed = |id| attempt(id, AttemptCause::Os(kind), false);
             let help = no_quorum(&Attempts([1, 2, 3].map(failed).into())).help.clone().unwrap();
-            assert_eq!(help.contains("recover collect"), is_offered, "{help}");
+            assert_eq!(help.contains("recover collect --out"), is_offered, "{help}");
         }
     }
 
