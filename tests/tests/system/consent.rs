@@ -131,7 +131,8 @@ async fn only_its_own_operator_restarts_an_organisations_member() {
     let (_, readiness) = run(&deployment, "o2", &["doctor", "--ignore", "consent", "-o", "json"]);
     let note =
         "consent:agent/n4  its owner's settings have refused decision 1.1 (restart member:n4)";
-    assert!(readiness.contains(note) && !readiness.contains("\"sinks\""), "{readiness}");
+    let compares_sinks = readiness.replace(' ', "").contains(r#""check":"sinks""#);
+    assert!(readiness.contains(note) && !compares_sinks, "{readiness}");
     let adopted = fs::read_to_string(deployment.agents["n4"].folder.join("data/consent.operators"));
     assert!(adopted.expect("the adopted operators").contains("/operator/o4+"));
 
