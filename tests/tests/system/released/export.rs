@@ -9,7 +9,7 @@ use super::site::Site;
 #[tokio::test(flavor = "multi_thread")]
 async fn the_fourth_releases_deployment_is_exported_and_apply_finds_no_difference() {
     let mut site = Site::of("released-4");
-    site.start(&[1, 4, 5], &[]);
+    site.start(&[1, 4, 5], &["n1", "n2", "n3"]);
     site.until_says("apply --export @quorate.toml", true, "quorate.toml").await;
     let text = fs::read_to_string(site.copy.path("quorate.toml")).expect("the file");
     let file: toml::Table = text.parse().expect("TOML");
