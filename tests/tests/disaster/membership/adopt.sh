@@ -34,7 +34,7 @@ set_keys host.n3 "coordinator=$((PORT + 10))"
 ask_to_join n3 new
 eventually refused 'act for the party c, which has not signed it' apply_file
 eventually refused 'act for the party c, which has not signed it' quorate apply "$TOML" "--confirm=$NETWORK"
-eventually says 'waiting for the certificates of n3' apply_file --key prod/operators/chen/key.pem --authority a
+eventually says 'for the certificates of n3, the operator with their ca.key' apply_file --key prod/operators/chen/key.pem --authority a
 says 'member kv n3 c .* party-2 b rule . party-4 c' quorate charter show --text
 holds '.waiting' up "$TOML" --host n3 --into new --no-start
 eventually quorate apply "$TOML" --context chen --authority c

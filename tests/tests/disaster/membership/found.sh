@@ -8,7 +8,7 @@ for name in ana ben chen; do apply_as "$name"; done
 for n in 1 2 3; do ask_to_join "n$n" "host$n"; done
 grep -rl 'PRIVATE KEY' host[123] ana ben chen | xargs sha256sum > keys
 
-says 'waiting for 1 more operator' sign_first ana
+says 'it needs 1 more operator' sign_first ana
 [ ! -e round/n1.grant ]
 sign_first ben
 sign_first ana
