@@ -45,10 +45,10 @@ eventually voters 1 2 4
 follows_the_log new/agent
 
 set_keys operator.chen vote_only=true
-refused 'c would have no operator who can sign|party c' apply_file --dry-run
+refused "line [0-9]+: .*this party's keys may only vote" apply_file --dry-run
 drop_tables operator.chen
 refused 'c would have no operator who can sign' apply_file --dry-run
 drop_tables host.n3
 set_keys cluster.kv.members n3=
-refused 'another coordinator' apply_file --dry-run
+refused 'give another host a coordinator' apply_file --dry-run
 echo passed
