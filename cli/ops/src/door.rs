@@ -74,7 +74,7 @@ struct Letter {
     body: String,
 }
 
-/// What an operator signs to leave a letter.
+/// The statement that an operator signs to leave a letter at a door.
 struct Cover {
     network: NetworkName,
     topic: String,

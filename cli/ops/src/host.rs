@@ -54,7 +54,7 @@ pub struct Options {
     pub wait: bool,
 }
 
-/// What a run has done, or would do.
+/// The changes that a run has made, or would make.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Report {
@@ -62,9 +62,9 @@ pub struct Report {
     pub host: String,
     /// Each change, as an order such as `restart the agent`.
     pub changes: Vec<String>,
-    /// What the host's owner should know.
+    /// Warnings for the host's owner.
     pub warnings: Vec<String>,
-    /// What others must do before the host matches its file.
+    /// The step that others must take before the host matches its file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub waiting_for: Option<String>,
     /// The digest by which the operators recognise the request.

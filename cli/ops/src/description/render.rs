@@ -42,7 +42,7 @@ pub(crate) const FIXED: [&str; 10] = [
     "include",
 ];
 
-/// What a host knows besides the file.
+/// The inputs of a host's settings that do not come from the file.
 #[derive(Debug, Clone, Copy)]
 pub struct Surroundings<'a> {
     /// The newest charter that it has.

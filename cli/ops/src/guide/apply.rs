@@ -86,11 +86,11 @@ pub struct Applied {
     pub new_keys: Vec<NewKeys>,
     /// The operators who have signed it.
     pub signers: Vec<String>,
-    /// What others must still do.
+    /// The steps that others must still take.
     pub waits_for: Vec<String>,
     /// The newcomers who got their grants from this run.
     pub granted: Vec<String>,
-    /// What this run has done about the renewal of certificates.
+    /// This run's steps in the renewal of certificates.
     pub certificates: Vec<String>,
     /// Consequences that the operator may not expect.
     pub warnings: Vec<String>,
@@ -106,7 +106,7 @@ pub struct Applied {
 pub struct NewKeys {
     /// The name of its host or operator.
     pub name: String,
-    /// What it asks for.
+    /// The roles that it asks for.
     pub roles: Vec<String>,
     /// The digest that its owner can compare.
     pub fingerprint: String,

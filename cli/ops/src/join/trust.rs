@@ -17,7 +17,7 @@ use super::signed_grant::approval;
 use crate::failure::chain;
 use crate::tls;
 
-/// What a newcomer's own file says about the deployment.
+/// The network, operators and party that a newcomer's own file names.
 #[derive(Debug, Clone)]
 pub struct Trust {
     /// The network.

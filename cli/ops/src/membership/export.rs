@@ -37,7 +37,7 @@ pub struct Exported {
     pub sketch: Sketch,
     /// Its content.
     pub file: DeploymentFile,
-    /// What its owner must still check or add.
+    /// The values that its owner must still check or add.
     pub warnings: Vec<String>,
 }
 

@@ -37,7 +37,7 @@ struct Stored {
     system: Table,
 }
 
-/// What is known of a cluster besides the charter.
+/// A cluster's options and addresses, which the charter lacks.
 #[derive(Debug, Default)]
 pub(super) struct Record {
     /// Its keys, without `members`. Their paths are absolute.

@@ -1,4 +1,4 @@
-//! What new hosts need from an operator's machine: the deployment's file, and the TLS authority.
+//! The deployment's file and the TLS authority, which new hosts need from an operator's machine.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
