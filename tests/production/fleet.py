@@ -1,4 +1,4 @@
-"""The stages of docs/how-to/use-ansible.md: real Ansible sets a cluster up, arms it, adds a sink and replaces a host."""
+"""The stages of "Ansible" in docs/how-to/install.md: set a cluster up, arm it, add a sink and replace a host."""
 
 import re
 from concurrent.futures import ThreadPoolExecutor
