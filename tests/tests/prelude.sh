@@ -51,13 +51,14 @@ holds() {
     jq -en "input | $1" answer.json
 }
 
-# Runs the commands under one heading of a how-to, after applying the remaining arguments with sed.
+# Runs the commands under one heading or subheading of a how-to, after applying the remaining arguments with sed.
 follow() {
     local page=docs/how-to/$1.md heading=$2 line lines
     shift 2
     mapfile -t lines < <(
         awk -v heading="## $heading" '
-            /^## / { inside = $0 == heading }
+            /^## / { inside = whole = $0 == heading }
+            /^### / { inside = whole || $0 == "#" heading }
             /^```/ { block = $0 == "```console"; next }
             inside && block { sub(/^\$ /, ""); if (sub(/\\$/, "")) printf "%s", $0; else print }' "$page" |
             sed -E -e 's/^quorate (coordinator|agent) run --config/start/' \

@@ -16,7 +16,7 @@ has_a_backup() { quorate data list --config "$(config 1)" | grep -E " $1 .* veri
 
 [ "${#PAGE[@]}" = 7 ]
 export QUORATE_CONFIG=prod/config.toml
-page 0 --port "$PORT" --playbook "$SHIPPED/s35-node-crash.toml" \
+page 5 --port "$PORT" --playbook "$SHIPPED/s35-node-crash.toml" \
     --playbook "$SHIPPED/s17-etcd-all-data-lost.toml" --playbook "$SHIPPED/s18-etcd-expand.toml"
 start_daemons
 start_members 1 2 3
@@ -25,7 +25,7 @@ for n in $(seq 20); do etcd_at 1 put "key/$n" "value $n"; done
 BEFORE=$(keys 2)
 
 # The survivor restores another member's backup.
-eventually says 'position 21' page 1 --config "$(config 2)"
+eventually says 'position 21' page 6 --config "$(config 2)"
 BACKUP=$(awk '$1 == "backup" { print $2 }' said)
 for n in 1 2 3; do etcd_at 1 put "late/$n" lost; done
 eventually reported 24 3
@@ -35,17 +35,17 @@ stop prod/agent-n3
 rm -r prod/agent-n1/member prod/agent-n3/member
 mv prod/agent-n2/member old-disk
 eventually holds '.clusters[0].members[2].agentState == "AGENT_STATE_SILENT"' status
-says "$BACKUP n2 .* position 21 .* data restore $BACKUP" page 4 --config "$(config 1)"
+says "$BACKUP n2 .* position 21 .* data restore $BACKUP" page 3 --config "$(config 1)"
 refused 'restore a backup: .quorate data restore' quorate proposal create declare-dead --survivor n1 \
     --dead n2=attest:off --dead n3=attest:off --reason test --dry-run
 says 'the backup is [0-9a-z ]+ old' quorate proposal create declare-dead --survivor n1 --dead n3=attest:off \
     --fenced n2=stop:decided --param "backup=$BACKUP" --reason test --dry-run \
     --playbook "$SHIPPED/s17-etcd-all-data-lost.toml"
 ANSWERS=(--stays-off n3 --confirm=kv --no-wait)
-refused 'your word that these hosts are off: n3' page 5 --confirm=kv
-refused 'choose a newer backup, or give --accept-loss 3' page 5 --accept-loss 2 "${ANSWERS[@]}"
-says 'the backup is [0-9a-z ]+ old.* needs 1 more vote' page 5 --member n1 "${ANSWERS[@]}"
-says 'accepted data loss: 3.* declare-dead .*new host of n3.*sudo quorate up' page 3 --key=prod/operators/{ben,chen}/key.pem "${ANSWERS[@]}"
+refused 'your word that these hosts are off: n3' page 4 --confirm=kv
+refused 'choose a newer backup, or give --accept-loss 3' page 4 --accept-loss 2 "${ANSWERS[@]}"
+says 'the backup is [0-9a-z ]+ old.* needs 1 more vote' page 4 --member n1 "${ANSWERS[@]}"
+says 'accepted data loss: 3.* declare-dead .*new host of n3.*sudo quorate up' page 1 --key=prod/operators/{ben,chen}/key.pem "${ANSWERS[@]}"
 # shellcheck disable=SC2034 # The prelude counts the decisions in it.
 DECISION=2
 [ -z "$(etcd_at 1 get --prefix late/)" ]

@@ -7,7 +7,7 @@ write 1 before
 
 refused 'configure .adapter.modes.NAME.' \
     quorate proposal create halt cluster:kv --param for-ms=60000 --reason test --confirm
-follow halt-a-cluster Halt
+follow troubleshooting 'Halt a cluster'
 for n in 1 2 3; do refused . etcd_at "$n" get before; done
 eventually holds '.readings[0].verdict.cause == "halted" and (.recovery // []) == []' status
 exits 0 quorate status
@@ -19,7 +19,7 @@ eventually voters 1 2 3
 refused 'n1 is halted since .*, by decision 1' start_member 1
 
 eventually holds '.readings[0].verdict.cause == "halted"' status
-follow halt-a-cluster Resume
+follow troubleshooting 'Resume a halted cluster'
 holds_all 1
 write 3 after
 eventually quorate status --check

@@ -5,7 +5,8 @@
 # Runs the how-to's commands with this host as the survivor, and prints each after a label.
 follow_the_how_to() {
     local command commands
-    mapfile -t commands < <(sed -n 's/^\$ //p' docs/how-to/recover-shared-hosts.md)
+    mapfile -t commands < <(sed -n '/^## Recover step by step$/,/^## /s/^\$ //p' docs/how-to/declare-a-cluster-dead.md)
+    [ "${#commands[@]}" = 6 ]
     rm -f survivor.collection recovery.plan
     for command in "${commands[@]}"; do
         case $command in

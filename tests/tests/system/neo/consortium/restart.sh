@@ -1,10 +1,11 @@
 # shellcheck shell=bash
-# docs/how-to/restart-a-chain.md. The new release is neo-go with a byte more, and org4 prepares another byte.
+# The joint restart of docs/how-to/force-a-view-change.md.
+# The new release is neo-go with a byte more, and org4 prepares another byte.
 
 EXAMPLE=$ROOT/deploy/chain-restart
 
 # page HEADING NUMBER SED…: runs the commands under that heading as that party.
-page() { follow restart-a-chain "$1" "s|/usr/share/quorate/chain-restart|$EXAMPLE|" "s/org1/org$2/g" "${@:3}"; }
+page() { follow force-a-view-change "$1" "s|/usr/share/quorate/chain-restart|$EXAMPLE|" "s/org1/org$2/g" "${@:3}"; }
 values() { page 'Agree on the values' "$1" '/restart values/!d' "s/&& /&ip netns exec org$1 /"; }
 node_config() { if [ "$1" = 2 ]; then echo own.yml; else echo "n$1.yml"; fi; }
 process() { echo "/proc/$(awk '{ print $1; exit }' "org$1/agent/data/member.pid")"; }
