@@ -86,7 +86,9 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
         "MEMBERS={members}\nquorate init prod --network example.org/prod --cluster kv \
          --adapter etcd --shared-hosts --port {first} --members {addresses}"
     );
-    let page = manual::commands(&manual::page("how-to/recover-shared-hosts.md"));
+    let page = manual::page("how-to/declare-a-cluster-dead.md");
+    let section = page.split("\n## ").find(|text| text.starts_with("Recover step by step\n"));
+    let page = manual::commands(section.expect("the section"));
     assert_eq!(page.len(), 6);
     let mut script = vec![init, LOSS.to_owned()];
     script.extend(page.iter().map(|command| typed(command)));

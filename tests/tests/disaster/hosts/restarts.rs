@@ -207,7 +207,9 @@ fn the_how_to_for_a_missing_host_runs() {
         "until quorate status > /dev/null; do sleep 0.2; done",
     ];
     let mut typed: Vec<String> = lose_power.map(str::to_owned).to_vec();
-    typed.extend(manual::commands(&manual::page("how-to/start-a-cluster.md")));
+    let page = manual::page("how-to/bring-members-back.md");
+    let section = page.split("\n## ").find(|text| text.starts_with("Start without a lost host\n"));
+    typed.extend(manual::commands(section.expect("the section")));
     typed.push("kill $(jobs -p)".to_owned());
     let said = manual::transcript(&manual::run(&typed));
     manual::assert_has(&said, &[WAITING_FOR_3, "1 of 2 permits", "The wait has ended"]);

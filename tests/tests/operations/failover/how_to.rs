@@ -1,21 +1,20 @@
-//! The tutorials of failover, as a reader pastes them.
+//! Failovers of PostgreSQL and of a validator, as an operator types them.
 
 use std::path::Path;
 
 use quorate_harness::ports;
 use quorate_tests::{binary, manual};
 
-/// Returns a page's commands with free ports. The page's members listen at 7910, 7920 and so on.
-fn commands(page: &str) -> Vec<String> {
+/// Returns a script's lines with free ports. The script's members listen at 7910, 7920 and so on.
+fn commands(script: &str) -> Vec<String> {
     let (first, members) = (ports::block(12), ports::block(16));
-    let with_free_ports = |command: String| manual::on_ports(&command, first, members, 7);
-    manual::commands(&manual::page(page)).into_iter().map(with_free_ports).collect()
+    script.lines().map(|line| manual::on_ports(line, first, members, 7)).collect()
 }
 
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 3 min"]
 fn the_postgres_how_to_fails_over_and_switches_back() {
-    let mut typed = commands("tutorials/postgres-failover.md");
+    let mut typed = commands(include_str!("postgres_commands.sh"));
     let last = typed.pop().expect("commands");
     // PostgreSQL does not run as root, and its user may not be able to reach the build directory.
     let script = format!(
@@ -39,7 +38,7 @@ fn the_validator_how_to_never_has_two_signers_and_revokes_the_key() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let (sampler, deploy) =
         (tests.join("tests/operations/failover/signers.sh"), tests.with_file_name("deploy"));
-    let mut typed = commands("tutorials/validator-failover.md");
+    let mut typed = commands(include_str!("validator_commands.sh"));
     typed.insert(0, format!("ln -s '{}' deploy; bash '{}' &", deploy.display(), sampler.display()));
     typed.insert(typed.len() - 1, "echo signers: $(uniq signers)".to_owned());
     let said = manual::transcript(&manual::run(&typed));

@@ -128,9 +128,9 @@ fn an_idle_chain_gets_no_view_change() {
 #[ignore = "needs neo-go and curl; about 50 s"]
 fn the_how_to_ends_with_new_blocks() {
     let (first, members) = (ports::block(10), ports::block(10));
-    let with_free_ports = |command: String| manual::on_ports(&command, first, members, 4);
-    let commands = manual::commands(&manual::page("tutorials/view-change.md"));
-    let output = manual::run(&commands.into_iter().map(with_free_ports).collect::<Vec<_>>());
+    let with_free_ports = |line: &str| manual::on_ports(line, first, members, 4);
+    let lines = include_str!("view_change_commands.sh").lines();
+    let output = manual::run(&lines.map(with_free_ports).collect::<Vec<_>>());
     let printed = String::from_utf8_lossy(&output.stdout);
     let effective = printed.lines().find(|line| line.contains(" effective")).unwrap_or_default();
     let is_stuck = effective.contains("member:n3") || effective.contains("member:n4");
