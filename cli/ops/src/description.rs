@@ -27,10 +27,10 @@ use self::lines::Lines;
 pub(crate) use self::render::{FIXED, own_settings, single};
 pub use self::render::{Files, Surroundings, client_config};
 pub use self::write::{Place, Sketch};
+use crate::admission::{AgentRole, CoordinatorRole, MemberName, RequestLine, Roles, Trust};
 use crate::deployment::{self, Addresses, HostPort};
 use crate::failure::Failure;
 use crate::files;
-use crate::join::{AgentRole, CoordinatorRole, MemberName, RequestLine, Roles, Trust};
 
 /// The file's name.
 pub const FILE: &str = crate::session::LOCAL_FILE;

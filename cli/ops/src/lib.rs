@@ -6,11 +6,12 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`clock`], [`files`], [`tls`], [`session`],
 //! [`mailbox`], [`signing`], [`amendment`], [`round`], [`permit`], [`audit`], [`evidence`], [`checklist`],
-//! [`upgrade`], [`deployment`], [`renewal`], [`background`], [`install`], [`door`], [`join`],
+//! [`upgrade`], [`deployment`], [`renewal`], [`background`], [`install`], [`door`], [`admission`],
 //! [`description`], [`membership`], [`settle`], [`host`], [`local`], [`proposal`], [`advice`], [`draft`],
 //! [`incarnation`], [`declare_dead`], [`hosts`], [`backup`], [`doctor`], [`guide`]. Start with
 //! [`Session::open`].
 
+pub mod admission;
 pub mod advice;
 pub mod amendment;
 pub mod audit;
@@ -32,7 +33,6 @@ pub mod host;
 pub mod hosts;
 pub mod incarnation;
 pub mod install;
-pub mod join;
 pub mod local;
 pub mod mailbox;
 pub mod membership;

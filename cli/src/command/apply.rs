@@ -6,7 +6,7 @@ use clap::Args;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_ops::description::DeploymentFile;
 use quorate_ops::guide::apply::{Applied, Apply};
-use quorate_ops::{join, membership};
+use quorate_ops::{admission, membership};
 use serde::Serialize;
 
 use crate::args::Confirmation;
@@ -157,7 +157,8 @@ pub(crate) async fn run(args: ApplyArgs, env: &Env) -> CommandResult {
 
 async fn export(args: &ApplyArgs, env: &Env) -> CommandResult {
     let (session, file) = (env.session()?, DeploymentFile::locate(&args.file));
-    let standing = join::standing(&session, &join::signed_charter(&session, 0).await?).await?;
+    let standing =
+        admission::standing(&session, &admission::signed_charter(&session, 0).await?).await?;
     let folders = membership::folders(args.authority.as_deref(), &session.context);
     let exported = membership::export(&standing, &folders, &file)?;
     let changed = if args.dry_run { !exported.sketch.is_like(&file) } else { exported.write()? };

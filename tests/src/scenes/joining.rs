@@ -3,7 +3,7 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Origin;
 use quorate_attest::signed::Signed;
-use quorate_ops::join::{check_successor, create_store};
+use quorate_ops::admission::{check_successor, create_store};
 use quorate_platform::key_file;
 
 use super::checkers::Checkers;

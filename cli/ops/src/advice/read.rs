@@ -28,7 +28,7 @@ use crate::audit::export_to;
 use crate::failure::exit::Exit;
 use crate::failure::{Failure, chain};
 use crate::session::Session;
-use crate::{join, proposal};
+use crate::{admission, proposal};
 
 /// A coordinator that was last known to be current longer ago is out of touch with the leader.
 pub(crate) const AGE_MAX_SECONDS: i64 = 10;
@@ -269,7 +269,7 @@ async fn replaced(
         if epoch >= charter.epoch.get() {
             continue;
         }
-        let then = join::signed_charter(session, epoch).await?.statement;
+        let then = admission::signed_charter(session, epoch).await?.statement;
         let own = charter.agent.iter().filter(|line| {
             line.cluster.as_str() == cluster.name && members.contains(&line.member.as_str())
         });

@@ -12,12 +12,12 @@ use toml::{Table, Value};
 use super::DeploymentFile;
 use super::lines::Lines;
 use super::options::{self, KEYS};
+use crate::admission::Cluster;
 use crate::deployment::{
     Addresses, ClusterOptions, HostPort, Member, NamedMember, PinnedPlaybook, check_cluster,
     member_endpoint,
 };
 use crate::failure::Failure;
-use crate::join::Cluster;
 
 /// The keys besides those of [`KEYS`].
 const GENERAL: [&str; 8] =

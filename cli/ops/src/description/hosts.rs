@@ -11,9 +11,9 @@ use toml::{Table, Value};
 use super::lines::Lines;
 use super::parse::{optional, request};
 use super::{Action, Guarded, Host};
+use crate::admission::MemberName;
 use crate::deployment::{Addresses, HostPort, PORT_DEFAULT, free_listener, parse_host};
 use crate::failure::Failure;
-use crate::join::MemberName;
 
 /// A host as it is written, with an `A` for each action.
 #[derive(Deserialize)]

@@ -17,9 +17,9 @@ use super::cluster::WrittenCluster;
 use super::hosts::{self, WrittenHost};
 use super::lines::Lines;
 use super::{DeploymentFile, Operator, Trial};
+use crate::admission::RequestLine;
 use crate::deployment::{check_count, check_network, distinct};
 use crate::failure::Failure;
-use crate::join::RequestLine;
 
 /// The most hosts of a trial, each of which is a process on this machine.
 const TRIAL_HOSTS_MAX: usize = 64;

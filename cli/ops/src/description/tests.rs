@@ -2,7 +2,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::leaf::Leaf;
 
 use super::*;
-use crate::join::Newcomer;
+use crate::admission::Newcomer;
 
 const TRIAL: &str = "network = 'example.org/trial'\nvoters = ['ana', 'ben']\ncoordinators = 3\n\
                      port = 7700\n[host.a.action.hello]\ncommand = ['true']\n";

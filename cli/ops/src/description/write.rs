@@ -12,10 +12,10 @@ use toml::{Table, Value};
 
 use super::render::single;
 use super::{DeploymentFile, Trial};
+use crate::admission::RequestLine;
 use crate::deployment::{NamedMember, PORT_DEFAULT, is_loopback};
 use crate::failure::Failure;
 use crate::files;
-use crate::join::RequestLine;
 
 /// The text of a new file, table by table.
 #[derive(Debug, Clone)]

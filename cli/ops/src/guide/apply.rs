@@ -23,11 +23,11 @@ use serde::Serialize;
 
 use super::confirm::Confirm;
 use super::console::Console;
+use crate::admission::{self, Standing};
 use crate::amendment::Change;
 use crate::description::DeploymentFile;
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
-use crate::join::{self, Standing};
 use crate::membership::{self, Applicant, Delivered, Delivery, Difference, Seat};
 use crate::round::Round;
 use crate::session::{Context, Options, Session};
@@ -303,7 +303,9 @@ impl Apply<'_> {
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         let charter = &delivery.charter.statement;
-        if self.dry_run || !delivery.signers.iter().any(|it| join::may_grant(charter, it.vkey())) {
+        if self.dry_run
+            || !delivery.signers.iter().any(|it| admission::may_grant(charter, it.vkey()))
+        {
             return Ok(());
         }
         let mut listed = Vec::from_iter(all.iter().filter(|it| it.request.is_listed_in(charter)));
@@ -312,7 +314,7 @@ impl Apply<'_> {
         if let Some(session) =
             delivery.session.filter(|_| before > 0 && !listed.iter().all(|it| is_given(it)))
         {
-            let before = join::signed_charter(session, before).await?.statement;
+            let before = admission::signed_charter(session, before).await?.statement;
             let is_old = |it: &Applicant| !is_given(it) && it.request.is_listed_in(&before);
             let waiting = listed.iter().filter(|it| it.door.is_some() && is_old(it));
             applied.warnings.extend(waiting.map(|it| {
@@ -343,13 +345,13 @@ impl Apply<'_> {
 async fn read_standing(session: &Session) -> Result<(Signed<Charter>, Standing), Failure> {
     let wait = Wait::at_most(pace::stretch(FOUNDED_WITHIN), POLL);
     let in_force = loop {
-        match join::signed_charter(session, 0).await {
+        match admission::signed_charter(session, 0).await {
             Err(failure) if failure.reason == ErrorCode::UnknownTarget.reason() => {
                 wait.again_or(failure).await?;
             }
             read => break read?,
         }
     };
-    let standing = join::standing(session, &in_force).await?;
+    let standing = admission::standing(session, &in_force).await?;
     Ok((in_force, standing))
 }

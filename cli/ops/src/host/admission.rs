@@ -18,11 +18,11 @@ use toml::{Table, Value};
 
 use super::folder::State;
 use super::{Host, Report};
+use crate::admission::{self, Admission, Newcomer, Trust, is_in_use};
 use crate::deployment::HostPort;
 use crate::door::Doors;
 use crate::door::process::{Process, Settings};
 use crate::failure::Failure;
-use crate::join::{self, Admission, Newcomer, Trust, is_in_use};
 use crate::{clock, files, tls};
 
 /// The verified grant, until all that follows from it is done.
@@ -155,7 +155,7 @@ impl Host<'_> {
         admission: &Admission,
         report: &mut Report,
     ) -> Result<(), Failure> {
-        let mut settings = join::Settings::new();
+        let mut settings = admission::Settings::new();
         let folders = self.roles().map(|role| self.folder(role));
         for folder in folders.filter(|it| it.state() != State::Joined) {
             settings.insert(folder.role, self.first_settings(&folder, admission, report)?);

@@ -22,11 +22,11 @@ use tokio::net::TcpStream;
 use super::folder::{Config, Folder, State};
 use super::settings::Update;
 use super::{Host, Report};
+use crate::admission::is_in_use;
 use crate::background::{Daemon, POLL, last_error, own_program};
 use crate::failure::Failure;
 use crate::files::notify::Secrets;
 use crate::install::{self, Run};
-use crate::join::is_in_use;
 
 /// The time for which a daemon in the background is watched, unless it answers earlier.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(30);

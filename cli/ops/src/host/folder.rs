@@ -13,9 +13,9 @@ use quorate_platform::identity::Role;
 use quorate_platform::{file, key_file};
 
 use super::{Host, Report};
+use crate::admission::accept::{UNFINISHED, has_files};
+use crate::admission::{is_in_use, key_name};
 use crate::failure::{Failure, LocalReason, chain};
-use crate::join::accept::{UNFINISHED, has_files};
-use crate::join::{is_in_use, key_name};
 use crate::session::{Options, Session};
 use crate::{clock, files, tls};
 

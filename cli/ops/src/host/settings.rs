@@ -17,11 +17,11 @@ use toml::{Table, Value};
 
 use super::folder::{Config, Folder};
 use super::{Host, ROLES, Report};
+use crate::admission::Admission;
+use crate::admission::accept::is_configuration;
 use crate::description::{Files, Surroundings};
 use crate::failure::Failure;
 use crate::install::Dir;
-use crate::join::Admission;
-use crate::join::accept::is_configuration;
 
 const FORMAT: &str = "quorate-rendered/v1";
 /// The keys that say where a daemon's store and keys are. Taking an edit back could start it on a stale copy.

@@ -12,11 +12,11 @@ use quorate_platform::wait::Wait;
 use quorate_proto::names::last;
 
 use super::folder::{Config, Folder};
+use crate::admission::is_in_use;
 use crate::background::{POLL, await_idle};
 use crate::clock;
 use crate::failure::{Failure, LocalReason};
 use crate::install::{Machine, Role};
-use crate::join::is_in_use;
 use crate::mailbox::gather;
 use crate::session::Session;
 

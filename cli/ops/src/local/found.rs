@@ -11,12 +11,12 @@ use quorate_platform::identity::Role;
 use quorate_platform::{file, key_file};
 use quorate_proto::names::last;
 
+use crate::admission::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
 use crate::background::{Daemon, check_free};
 use crate::deployment::{HostPort, config};
 use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
 use crate::files::notify::Secrets;
-use crate::join::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
 use crate::membership::{Applicant, Difference, difference};
 use crate::round::Round;
 use crate::session::{CLIENT_CONFIG, Context, LOCAL_FILE, LOCAL_STATE};

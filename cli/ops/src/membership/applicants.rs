@@ -2,11 +2,11 @@
 
 use quorate_attest::id::{Digest, Domain, MemberId};
 
+use crate::admission::{Request, RequestLine, Roles, Standing};
 use crate::deployment::HostPort;
 use crate::description::{DeploymentFile, Host, Operator};
 use crate::door::Doors;
 use crate::failure::Failure;
-use crate::join::{Request, RequestLine, Roles, Standing};
 
 /// A host or an operator of the file with a verified request. The charter may list its keys already.
 #[derive(Debug, Clone)]

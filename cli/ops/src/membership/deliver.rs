@@ -10,10 +10,10 @@ use quorate_platform::file::{self, Replace};
 use quorate_proto::client::grant_topic;
 
 use super::Applicant;
+use crate::admission::{self, Grant, Issuer};
 use crate::description::DeploymentFile;
 use crate::door::Doors;
 use crate::failure::Failure;
-use crate::join::{self, Grant, Issuer};
 use crate::mailbox::Mailboxes;
 use crate::round::{Carrier, Pending};
 use crate::session::Session;
@@ -134,7 +134,7 @@ impl<'a> Delivery<'a> {
     /// Returns the signed grants that are of use to their owners, and warnings.
     fn issue(&self, newcomers: &[&Applicant]) -> Result<(Grants, Vec<String>), Failure> {
         let charter = &self.charter.statement;
-        let signer = self.signers.iter().find(|it| join::may_grant(charter, it.vkey()));
+        let signer = self.signers.iter().find(|it| admission::may_grant(charter, it.vkey()));
         let Some(signer) = signer.filter(|_| !newcomers.is_empty()) else {
             return Ok(Default::default());
         };
@@ -248,19 +248,22 @@ impl<'a> Delivery<'a> {
     pub async fn enrol(&self, newcomer: &Applicant) -> Result<(), Failure> {
         let charter = &self.charter.statement;
         let is_own = |it: &&Signer| {
-            join::may_grant(charter, it.vkey()) && charter.party_of(it.name()) == newcomer.party
+            admission::may_grant(charter, it.vkey())
+                && charter.party_of(it.name()) == newcomer.party
         };
         // The first charter's agents have no predecessors.
         let session = self.session.filter(|_| charter.previous.is_some());
         let Some((session, signer)) = session.zip(self.signers.iter().find(is_own)) else {
             return Ok(());
         };
-        join::enrol(session, charter, &newcomer.request, signer).await.map_err(|mut failure| {
-            let step = newcomer.request.enrolment(charter).unwrap_or_default();
-            let first =
-                failure.help.take().map(|help| format!("{help}; then ")).unwrap_or_default();
-            failure.help(format!("{first}enrol the journal of {}: {step}", newcomer.name))
-        })
+        admission::enrol(session, charter, &newcomer.request, signer).await.map_err(
+            |mut failure| {
+                let step = newcomer.request.enrolment(charter).unwrap_or_default();
+                let first =
+                    failure.help.take().map(|help| format!("{help}; then ")).unwrap_or_default();
+                failure.help(format!("{first}enrol the journal of {}: {step}", newcomer.name))
+            },
+        )
     }
 
     /// Returns whether a grant that `newcomer` would take awaits it.

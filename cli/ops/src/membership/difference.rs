@@ -9,9 +9,9 @@ use quorate_platform::identity::Role;
 use quorate_proto::names::last;
 
 use super::{Applicant, values};
+use crate::admission::{Draft, Removal, Request, Standing};
 use crate::description::{DeploymentFile, Host};
 use crate::failure::Failure;
-use crate::join::{Draft, Removal, Request, Standing};
 use crate::{amendment, tls};
 
 /// The result of comparing the file with the charter.

@@ -12,11 +12,11 @@ use quorate_systems::system_file::{self, SystemFile};
 use toml::{Table, Value};
 
 use super::record::Record;
+use crate::admission::Standing;
 use crate::deployment::{HostPort, NamedMember, is_loopback};
 use crate::description::{DeploymentFile, FIXED, Place, Sketch, Surroundings, own_settings};
 use crate::failure::Failure;
 use crate::files;
-use crate::join::Standing;
 
 /// The settings that follow from the file's hosts. A copy would not follow their changes.
 const DERIVED: [&str; 8] = [

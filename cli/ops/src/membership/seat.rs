@@ -15,9 +15,9 @@ use quorate_platform::identity::Role;
 use quorate_platform::{key_file, proc};
 use toml::{Table, Value};
 
+use crate::admission::{Admission, Newcomer, Roles, Settings};
 use crate::description::{DeploymentFile, Operator, client_config, single};
 use crate::failure::Failure;
-use crate::join::{Admission, Newcomer, Roles, Settings};
 use crate::session::{self, CLIENT_CONFIG, Context, Options};
 use crate::{files, tls};
 

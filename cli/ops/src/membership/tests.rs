@@ -8,11 +8,11 @@ use tempfile::TempDir;
 
 use super::record::Record;
 use super::*;
+use crate::admission::{Newcomer, Roles, Standing};
 use crate::amendment::Review;
 use crate::deployment::HostPort;
 use crate::description::{DeploymentFile, FILE, single};
 use crate::failure::Failure;
-use crate::join::{Newcomer, Roles, Standing};
 
 /// A file, the hosts that wait at their doors, and the charters so far.
 struct Site {

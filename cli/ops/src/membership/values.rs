@@ -5,11 +5,11 @@ use quorate_attest::id::Domain;
 use quorate_proto::names::last;
 
 use super::difference::coordinator_of;
+use crate::admission::Standing;
 use crate::amendment;
 use crate::deployment::HostPort;
 use crate::description::{DeploymentFile, Guarded};
 use crate::failure::Failure;
-use crate::join::Standing;
 
 /// Changes only what differs, so that a charter which agrees with the file keeps its text.
 pub(super) fn set(

@@ -11,12 +11,12 @@ use quorate_platform::pace;
 use tokio::net::TcpStream;
 
 use super::{Applied, Apply, CONNECT_WITHIN, POLL, signing};
+use crate::admission::Newcomer;
 use crate::deployment::{Addresses, HostPort};
 use crate::description::DeploymentFile;
 use crate::door::Doors;
 use crate::failure::Failure;
 use crate::files;
-use crate::join::Newcomer;
 use crate::membership::{self, Applicant, Delivery, Difference, Seat};
 use crate::round::Round;
 use crate::session::Session;

@@ -8,13 +8,13 @@ use quorate_attest::shell;
 use quorate_proto::names::last;
 
 use super::{Applied, Apply, NewKeys, POLL};
+use crate::admission::{may_grant, signed_charter};
 use crate::amendment::{Change, Review, describe_parties};
 use crate::deployment::warning_lines;
 use crate::description::DeploymentFile;
 use crate::failure::{Failure, LocalReason};
 use crate::guide::arm;
 use crate::guide::confirm::{Danger, Question};
-use crate::join::{may_grant, signed_charter};
 use crate::membership::{Applicant, Delivery};
 use crate::round::{AMENDMENTS, Round, short_names};
 use crate::session::Session;

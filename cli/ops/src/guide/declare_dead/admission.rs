@@ -16,6 +16,7 @@ use super::attested::Attested;
 use super::materials::with_help;
 use super::reporter::Turn;
 use super::{Guide, names};
+use crate::admission::{self, Standing};
 use crate::description::{DeploymentFile, Host};
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
@@ -23,7 +24,6 @@ use crate::guide::apply::signing::{check_certifiable, differing};
 use crate::guide::confirm::{Danger, Question, unconfirmed};
 use crate::guide::console::Aside;
 use crate::guide::report::{Next, Place};
-use crate::join::{self, Standing};
 use crate::mailbox::Mailboxes;
 use crate::membership::{self, Applicant, Delivery};
 use crate::round::{AMENDMENTS, Round};
@@ -58,7 +58,7 @@ impl Guide<'_> {
         if !agenda.serves || agenda.dead.is_empty() || !are_free || !is_idle {
             return Ok(None);
         }
-        let in_force = join::signed_charter(self.session, 0).await?;
+        let in_force = admission::signed_charter(self.session, 0).await?;
         if in_force.statement != *charter {
             return Ok(Some(Turn::Again));
         }
@@ -66,7 +66,7 @@ impl Guide<'_> {
         if !is_named && agenda.lost.is_empty() && agenda.joined.is_empty() {
             return Ok(None);
         }
-        let mut standing = Box::pin(join::standing(self.session, &in_force)).await?;
+        let mut standing = Box::pin(admission::standing(self.session, &in_force)).await?;
         standing.note_dead(&self.cluster, &Vec::from_iter(&names(&agenda.dead)));
         match Box::pin(self.deployment_file(&standing, agenda)).await {
             Ok(file) => Box::pin(self.admit_from(&file, (&in_force, &standing), agenda)).await,

@@ -9,10 +9,10 @@ use quorate_platform::pace;
 use quorate_proto::planner::Agenda;
 
 use super::Guide;
+use crate::admission::{self, Standing};
 use crate::deployment::HostPort;
 use crate::description::{DeploymentFile, FILE, Host, Surroundings};
 use crate::failure::Failure;
-use crate::join::{self, Standing};
 use crate::membership::{self, Applicant};
 use crate::tls;
 
@@ -86,8 +86,8 @@ impl Guide<'_> {
     /// recovered the cluster.
     pub(super) async fn file_for_hosts(&self, agenda: &Agenda) -> String {
         let found = async {
-            let in_force = join::signed_charter(self.session, 0).await?;
-            let standing = Box::pin(join::standing(self.session, &in_force)).await?;
+            let in_force = admission::signed_charter(self.session, 0).await?;
+            let standing = Box::pin(admission::standing(self.session, &in_force)).await?;
             Box::pin(self.deployment_file(&standing, agenda)).await
         };
         match found.await {
@@ -131,7 +131,8 @@ impl Guide<'_> {
     ) -> Result<Standing, Failure> {
         let (mut whole, mut earlier) = (standing.clone(), standing.charter.clone());
         while earlier.shares_hosts() && earlier.coordinators() < 3 && earlier.previous.is_some() {
-            earlier = join::signed_charter(self.session, earlier.epoch.get() - 1).await?.statement;
+            earlier =
+                admission::signed_charter(self.session, earlier.epoch.get() - 1).await?.statement;
         }
         for agent in earlier.agents(&self.cluster).filter(|line| lost.contains(&line.member)) {
             let id = earlier.host_of(agent.key.name());

@@ -71,9 +71,9 @@ mod tests {
     use quorate_attest::operator_statement::Scope;
 
     use super::*;
+    use crate::admission::grant::Envelope;
+    use crate::admission::{RequestLine, Trust};
     use crate::files;
-    use crate::join::grant::Envelope;
-    use crate::join::{RequestLine, Trust};
 
     fn frozen(name: &str) -> String {
         let folder =

@@ -7,8 +7,8 @@ use quorate_platform::tls::authority_digest;
 use quorate_proto::names::last;
 
 use super::listed;
+use crate::admission::request::{PartyRole, Request};
 use crate::failure::Failure;
-use crate::join::request::{PartyRole, Request};
 use crate::tls;
 
 /// Records the owner and the rights of everything that `requests` have added to `charter`.
