@@ -10,7 +10,6 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use quorate_attest::{charter::Charter, id::KeyName};
 use quorate_platform::{
     blocking, timer,
     tls::{CertificateInfo, TlsMaterial},
@@ -82,7 +81,7 @@ impl Certificates {
             if self.read() == saved {
                 continue;
             }
-            let listed = Vec::from_iter(names(&in_force.charter).map(KeyName::as_str));
+            let listed = Vec::from_iter(in_force.charter.keys().map(|key| key.name().as_str()));
             self.0.send_modify(|seen| {
                 Arc::make_mut(seen).retain(|name, _| listed.contains(&name.as_str()));
             });
@@ -95,13 +94,6 @@ impl Certificates {
             }
         }
     }
-}
-
-/// Returns the names of the charter's coordinators, agents and operators.
-pub(super) fn names(charter: &Charter) -> impl Iterator<Item = &KeyName> {
-    let agents = charter.agent.iter().map(|line| &line.key);
-    let operators = charter.operator.iter().map(|line| &line.key);
-    charter.coordinator.iter().chain(agents).chain(operators).map(|key| key.name())
 }
 
 fn validity(certificate: &CertificateInfo) -> Validity {

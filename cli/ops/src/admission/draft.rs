@@ -51,15 +51,11 @@ impl Standing {
     /// Returns the state after `charters`, as the coordinators would report it.
     #[cfg(test)]
     pub(crate) fn after(charters: &[Charter]) -> Option<Self> {
-        let keys = charters.iter().flat_map(|it| {
-            let signers = it.operator.iter().map(|line| &line.key);
-            signers.chain(it.agent.iter().map(|line| &line.key)).chain(&it.coordinator)
-        });
         Some(Self {
             charter: charters.last()?.clone(),
             coordinators: charters.last()?.coordinator_addresses(),
             last_id: charters.iter().flat_map(Charter::node_ids).max()?,
-            used: keys.map(|key| key.public().clone()).collect(),
+            used: charters.iter().flat_map(Charter::keys).map(|key| key.public().clone()).collect(),
             dead: BTreeSet::new(),
         })
     }

@@ -56,9 +56,7 @@ pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<S
     let (mut last_id, mut used) = (0, BTreeSet::new());
     let mut note = |charter: &Charter| {
         last_id = charter.node_ids().fold(last_id, u64::max);
-        let operators = charter.operator.iter().map(|line| &line.key);
-        let keys = operators.chain(charter.agent.iter().map(|line| &line.key));
-        used.extend(keys.chain(&charter.coordinator).map(|key| key.public().clone()));
+        used.extend(charter.keys().map(|key| key.public().clone()));
     };
     let charter = in_force.statement.clone();
     for epoch in 1..=charter.epoch.get() {

@@ -12,7 +12,7 @@ use quorate_proto::client::{RENEWAL_TOPIC, grant_topic};
 use quorate_proto::pb::v1::Letter;
 use rustls::pki_types::CertificateDer;
 
-use super::request::{StandingRequest, keys, short};
+use super::request::{StandingRequest, short};
 use super::{Renewal, is_due, left, ticket};
 use crate::clock::timestamp_ms;
 use crate::deployment::HostPort;
@@ -183,7 +183,7 @@ impl<'a> Issuer<'a> {
     fn requests(&self, letters: &[Letter]) -> BTreeMap<&'a KeyName, Option<StandingRequest>> {
         let mut letters = Vec::from_iter(letters);
         letters.sort_by_key(|it| std::cmp::Reverse(timestamp_ms(it.post_time.as_ref())));
-        let all = keys(self.charter).map(|key| {
+        let all = self.charter.keys().map(|key| {
             let mut own = letters.iter().filter(|it| it.author == key.name().as_str());
             (key.name(), own.find_map(|it| StandingRequest::verified(&it.body, key)))
         });

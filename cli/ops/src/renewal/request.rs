@@ -1,7 +1,6 @@
 //! The standing request for a key's next TLS certificate.
 
 use base64ct::{Base64, Encoding as _};
-use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::key::{KeyType, VerifierKey};
 use quorate_attest::signed::{Signatures, Signed};
@@ -45,12 +44,6 @@ impl StandingRequest {
         (&self.certificate, &self.trusted) == (&other.certificate, &other.trusted)
             && keeps_key(self) == keeps_key(other)
     }
-}
-
-/// Returns the keys of the charter's coordinators, agents and operators.
-pub(super) fn keys(charter: &Charter) -> impl Iterator<Item = &VerifierKey> {
-    let agents = charter.agent.iter().map(|line| &line.key);
-    charter.coordinator.iter().chain(agents).chain(charter.operator.iter().map(|line| &line.key))
 }
 
 /// Returns `ROLE/ID`.

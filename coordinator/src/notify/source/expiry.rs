@@ -8,10 +8,7 @@ use quorate_core::notify::Event;
 
 use super::Inputs;
 use crate::{
-    notify::{
-        certificates::names,
-        event::{self, Topic, with},
-    },
+    notify::event::{self, Topic, with},
     storage::certificates::{Seen, Validity},
 };
 
@@ -107,7 +104,8 @@ fn events<'a>(
     announced: impl Fn(&str) -> Option<&'a Event>,
     now: LogTime,
 ) -> Vec<Event> {
-    let all = || names(charter).filter_map(|name| Some((name, *seen.get(name.as_str())?)));
+    let all =
+        || charter.keys().filter_map(|key| Some((key.name(), *seen.get(key.name().as_str())?)));
     let own = |is_operator: bool| {
         let wanted = all().filter(move |(name, _)| charter.operator(name).is_some() == is_operator);
         wanted.map(|(name, dates)| (name, dates.own))
@@ -121,7 +119,7 @@ fn events<'a>(
     // A new leader cannot know of a renewal before it has met the holder.
     let is_unseen = |short: &str| {
         let name = format!("{}/{short}", charter.origin.network);
-        !seen.contains_key(&name) && names(charter).any(|it| it.as_str() == name)
+        !seen.contains_key(&name) && charter.keys().any(|key| key.name().as_str() == name)
     };
     let open = [HOSTS, OPERATORS, AUTHORITY].map(|group| {
         announced(group.topic).filter(|it| {
@@ -167,7 +165,8 @@ mod tests {
     fn one_event_names_all_hosts_and_lasts_until_the_last_is_renewed() {
         let charter = quorate_world::World::new().history.charter().clone();
         let dates = |life| Dates { own: days(life), authority: None };
-        let mut seen = Seen::from_iter(names(&charter).map(|it| (it.to_string(), dates(365))));
+        let mut seen =
+            Seen::from_iter(charter.keys().map(|it| (it.name().to_string(), dates(365))));
         seen.insert("example.org/prod/agent/removed".to_owned(), dates(1));
         let at = |day: u64| LogTime::new((START + day * DAY) * 1_000).unwrap();
         assert_eq!(events(&seen, &charter, |_| None, at(300)), []);

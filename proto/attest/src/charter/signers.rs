@@ -13,6 +13,12 @@ use crate::proposal::{Proposal, Target};
 use crate::remediation::{Class, Kind};
 
 impl Charter {
+    /// Returns the keys of the coordinators, then of the agents, and then of the operators.
+    pub fn keys(&self) -> impl Iterator<Item = &VerifierKey> {
+        let agents = self.agent.iter().map(|line| &line.key);
+        self.coordinator.iter().chain(agents).chain(self.operator.iter().map(|line| &line.key))
+    }
+
     /// Returns whether `name` is an operator that may do more than vote.
     pub fn has_full_rights(&self, name: &KeyName) -> bool {
         self.operator(name).is_some()

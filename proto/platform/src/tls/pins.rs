@@ -60,9 +60,7 @@ impl CharterPins {
     fn of(charter: &Charter) -> Self {
         let parties = charter.parties();
         let all: BTreeSet<_> = parties.iter().filter_map(|it| charter.authority_of(it)).collect();
-        let operators = charter.operator.iter().map(|line| &line.key);
-        let agents = charter.agent.iter().map(|line| &line.key);
-        let keys = operators.chain(agents).chain(&charter.coordinator).filter(|_| !all.is_empty());
+        let keys = charter.keys().filter(|_| !all.is_empty());
         let pin = |name: &KeyName| charter.authority_of(&charter.party_of(name)?);
         let by_name = keys.map(|key| (key.name().clone(), pin(key.name()))).collect();
         let (age, network) =

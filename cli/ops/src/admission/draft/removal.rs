@@ -36,10 +36,7 @@ impl Editor<'_> {
         match removal {
             Removal::Key(role, id) => {
                 let name = format!("{}/{role}/{id}", self.old.origin.network);
-                let operators = self.old.operator.iter().map(|line| &line.key);
-                let agents = self.old.agent.iter().map(|line| &line.key);
-                let mut keys = operators.chain(agents).chain(&self.old.coordinator);
-                let key = keys.find(|key| key.name().as_str() == name);
+                let key = self.old.keys().find(|key| key.name().as_str() == name);
                 remove_key(&mut self.charter, key.ok_or_else(|| invalid(format!("no {name}")))?);
             }
             Removal::Member(cluster, member) => {
