@@ -85,12 +85,21 @@ impl Certificates {
             self.0.send_modify(|seen| {
                 Arc::make_mut(seen).retain(|name, _| listed.contains(&name.as_str()));
             });
-            let (seen, data_dir) = (self.read(), Arc::clone(&data_dir));
-            if std::mem::replace(&mut saved, Arc::clone(&seen)) != seen
-                && let Ok(Err(error)) =
-                    blocking::run(move || certificates::save(&data_dir, &seen)).await
-            {
-                tracing::warn!(%error, "a restart would forget the dates of certificates");
+            self.save(&data_dir, &mut saved).await;
+        }
+    }
+
+    /// Writes the dates unless they are `saved`. A failure leaves that as it is, so the next look tries again.
+    async fn save(&self, data_dir: &Arc<Path>, saved: &mut Arc<Seen>) {
+        let (seen, data_dir) = (self.read(), Arc::clone(data_dir));
+        if seen == *saved {
+            return;
+        }
+        let written = blocking::run(move || certificates::save(&data_dir, &seen).map(|()| seen));
+        match written.await.unwrap_or_else(|why| Err(why.into())) {
+            Ok(seen) => *saved = seen,
+            Err(error) => {
+                tracing::warn!(%error, "a restart would forget the dates of certificates")
             }
         }
     }
@@ -101,4 +110,26 @@ fn validity(certificate: &CertificateInfo) -> Validity {
         time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
     };
     Validity { from: seconds(certificate.not_before), until: seconds(certificate.not_after) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_failed_save_is_tried_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data_dir, obstacle) = (Arc::from(folder.path()), folder.path().join("certificates"));
+        let own = Certificates::load(folder.path());
+        let mut saved = own.read();
+        let dates = Dates { own: Validity { from: 1, until: 2 }, authority: None };
+        own.0.send_replace(Seen::from([("q.org/operator/ana".to_owned(), dates)]).into());
+
+        std::fs::create_dir(&obstacle).unwrap();
+        own.save(&data_dir, &mut saved).await;
+        assert!(saved.is_empty());
+        std::fs::remove_dir(&obstacle).unwrap();
+        own.save(&data_dir, &mut saved).await;
+        assert_eq!(Certificates::load(folder.path()).read(), own.read());
+    }
 }

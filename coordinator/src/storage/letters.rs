@@ -113,6 +113,15 @@ impl Letters {
         Ok(())
     }
 
+    /// Deletes the requests for certificates of the names that have left the charter. They never expire.
+    pub(crate) fn forget_unlisted(
+        &mut self,
+        is_listed: impl Fn(&KeyName) -> bool,
+    ) -> io::Result<()> {
+        let left = self.held.values().filter(|it| it.stands() && !is_listed(&it.author));
+        Vec::from_iter(left.map(Letter::key)).iter().try_for_each(|key| self.remove(key))
+    }
+
     /// Returns the keys of the letters that have expired, or must make room for `new`.
     fn displaced_by(&self, new: &Letter) -> Vec<String> {
         let mut others: Vec<&Letter> =
@@ -194,6 +203,23 @@ mod tests {
         }
         let current = letters.current(letter("ana", 30_000_000, 0).time);
         assert_eq!(Vec::from_iter(current.map(|it| &it.topic)), [RENEWAL_TOPIC, "plan/30000000"]);
+    }
+
+    #[test]
+    fn the_request_of_a_name_that_has_left_is_deleted() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut letters = Letters::load(folder.path());
+        for author in ["ana", "ben"] {
+            letters
+                .post(Letter { topic: RENEWAL_TOPIC.to_owned(), ..letter(author, 0, 1) })
+                .unwrap();
+        }
+        letters.forget_unlisted(|name| name.as_str().ends_with("/ben")).unwrap();
+        let held = Letters::load(folder.path()).held;
+        assert_eq!(
+            Vec::from_iter(held.values().map(|it| &it.author)),
+            [&letter("ben", 0, 0).author]
+        );
     }
 
     #[test]

@@ -168,7 +168,12 @@ impl Mailbox for MailboxService {
         }
         let mut letters = Arc::clone(&self.letters).lock_owned().await;
         let letter = Letter { topic, author, time: self.clock.now(), body };
-        self.on_disk(move || letters.post(letter)).await?;
+        let charter = self.charter();
+        self.on_disk(move || {
+            letters.forget_unlisted(|name| charter.keys().any(|key| key.name() == name))?;
+            letters.post(letter)
+        })
+        .await?;
         Ok(Response::new(pb::PostLetterResponse {}))
     }
 
