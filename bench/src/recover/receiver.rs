@@ -52,13 +52,13 @@ impl Receiver {
         Ok(Self { file })
     }
 
-    /// Appends the sink to a `coordinator.toml`, as the comment in that file describes.
-    pub(super) fn subscribe(&self, config: &Path) -> Result<()> {
+    /// Appends the sink to `config` below `table`: `notify.sinks` for a coordinator, and `sink` for `quorate.toml`.
+    pub(super) fn subscribe(&self, config: &Path, table: &str) -> Result<()> {
         // A JSON array of strings is also a TOML array.
         let command = json!(["/bin/sh", "-c", r#"cat >> "$0""#, self.file.to_string_lossy()]);
         let file = File::options().append(true).open(config);
         let mut file = file.with_context(|| config.display().to_string())?;
-        Ok(writeln!(file, "\n[notify.sinks.script]\ntype = \"exec\"\ncommand = {command}")?)
+        Ok(writeln!(file, "\n[{table}.script]\ntype = \"exec\"\ncommand = {command}")?)
     }
 
     /// Returns the events so far. Delivery is at least once, so repeated ids are left out.

@@ -138,8 +138,9 @@ impl Site {
         site.succeed(None, &["init", "prod"].into_iter().chain(flags).collect::<Vec<_>>()).await?;
         std::fs::rename(site.root.join("prod"), &site.launcher.root)?;
         for id in ["1", "2", "3"] {
-            site.receiver.subscribe(&site.launcher.config("coordinator", id))?;
+            site.receiver.subscribe(&site.launcher.config("coordinator", id), "notify.sinks")?;
         }
+        site.receiver.subscribe(&site.launcher.root.join("quorate.toml"), "sink")?;
         Ok(site)
     }
 

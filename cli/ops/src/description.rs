@@ -239,6 +239,11 @@ impl DeploymentFile {
         self.lines.refuse_at(line, why)
     }
 
+    /// Returns whether `key` is written, even if only as an empty table.
+    pub(crate) fn has(&self, key: &[&str]) -> bool {
+        self.lines.has(key)
+    }
+
     /// Returns the line of a key such as `["host", "n1", "party"]`, or else that of its table.
     pub fn line(&self, key: &[&str]) -> usize {
         self.lines.of(key)

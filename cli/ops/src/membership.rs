@@ -12,6 +12,8 @@ mod difference;
 mod export;
 mod record;
 mod seat;
+mod signatures;
+mod sinks;
 mod values;
 
 pub use self::applicants::{Applicant, applicants};
@@ -22,6 +24,7 @@ pub use self::difference::{Difference, admit, difference};
 pub use self::export::{Exported, export};
 pub(crate) use self::record::recorded_agents;
 pub use self::seat::{Seat, authority_folder, folders};
+pub(crate) use self::signatures::differing;
 
 #[cfg(test)]
 mod tests;

@@ -50,6 +50,10 @@ impl Lines {
         self.keys.get(&names).copied().unwrap_or_default()
     }
 
+    pub(super) fn has(&self, key: &[&str]) -> bool {
+        self.keys.keys().any(|names| names == key)
+    }
+
     /// Returns the line of `key`, or else that of the nearest table around it.
     pub(super) fn of(&self, key: &[&str]) -> usize {
         self.at(self.offset(key))

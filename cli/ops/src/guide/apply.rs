@@ -7,8 +7,9 @@
 
 mod certificates;
 mod entry;
-pub(super) mod signing;
+mod signing;
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -16,8 +17,8 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
+use quorate_platform::pace;
 use quorate_platform::wait::Wait;
-use quorate_platform::{file, pace};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -26,6 +27,7 @@ use super::console::Console;
 use crate::admission::{self, Standing};
 use crate::amendment::Change;
 use crate::description::DeploymentFile;
+use crate::door::Doors;
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
 use crate::membership::{self, Applicant, Delivered, Delivery, Difference, Seat};
@@ -185,8 +187,25 @@ impl Apply<'_> {
         Ok(applied)
     }
 
-    fn folder(&self) -> Option<&Path> {
-        self.out.map(file::parent)
+    /// Returns the inputs of the grants under a first `charter`, while no coordinator answers.
+    fn delivery<'a>(
+        &'a self,
+        (file, charter): (&'a DeploymentFile, &'a Signed<Charter>),
+        doors: &'a Doors,
+        (signers, authority): (&'a [Signer], Option<&'a Path>),
+    ) -> Delivery<'a> {
+        let (coordinators, own_ca, out) = (const { &BTreeMap::new() }, self.own_ca, self.out);
+        Delivery {
+            file,
+            charter,
+            coordinators,
+            session: None,
+            doors,
+            signers,
+            authority,
+            own_ca,
+            out,
+        }
     }
 
     /// Compares the file with the charter in force, and does this operator's part.
@@ -213,7 +232,7 @@ impl Apply<'_> {
             self.signers(&session.context)?,
             membership::authority_folder(self.authority, &session.context),
         );
-        let hosts = Vec::from_iter(&file.hosts);
+        let (own, hosts) = ((&signers[..], authority.as_deref()), Vec::from_iter(&file.hosts));
         let doors = membership::knock(file, &hosts).await;
         let may_be_founding = is_new || !doors.is_empty();
         let read = if may_be_founding && !entry::is_running(file, &doors).await {
@@ -227,30 +246,30 @@ impl Apply<'_> {
         let (in_force, standing) = match read {
             Ok(read) => read,
             Err(failure) if failure.kind == Exit::NoQuorum => {
-                let own = (&signers[..], authority.as_deref());
-                return Box::pin(self.resume_founding(file, &session, own, failure, applied)).await;
+                return Box::pin(self.resume_founding(
+                    file,
+                    (&session, is_new),
+                    own,
+                    failure,
+                    applied,
+                ))
+                .await;
             }
             Err(failure) => return Err(failure),
         };
         let all =
             membership::among(file, &hosts, doors.requests(), Some(&standing), self.fingerprints)?;
         let delivery = Delivery {
-            file,
-            charter: &in_force,
             coordinators: &standing.coordinators,
             session: Some(&session),
-            doors: &doors,
-            signers: &signers,
-            authority: authority.as_deref(),
-            own_ca: self.own_ca,
-            folder: self.folder(),
+            ..self.delivery((file, &in_force), &doors, own)
         };
         Box::pin(self.renew_others(&delivery, &standing.charter, applied)).await;
         let draft = match membership::difference(file, Some(&standing), &all)? {
             Difference::None(warnings) => {
                 applied.warnings.extend(warnings);
                 applied.note(&standing.charter);
-                return Box::pin(self.hand_out(&delivery, &all, applied)).await;
+                return Box::pin(self.hand_out(&delivery, &all, true, applied)).await;
             }
             Difference::Incomplete(missing) => match missing.first() {
                 Some(first) if self.wait && !self.dry_run => return Err(first.clone()),
@@ -271,8 +290,8 @@ impl Apply<'_> {
         {
             return Ok(());
         }
-        let delivery = Delivery { charter: round.signed(), ..delivery };
-        Box::pin(self.hand_out(&delivery, &all, applied)).await?;
+        let delivery = delivery.under(round.signed());
+        Box::pin(self.hand_out(&delivery, &all, true, applied)).await?;
         Box::pin(self.renew_others(&delivery, &round.signed().statement, applied)).await;
         // Another party's signer may have been faster with the grant, but cannot enrol this one's agent.
         for newcomer in new
@@ -296,10 +315,12 @@ impl Apply<'_> {
     /// Delivers the grants of listed newcomers. Unless `--fingerprint` names a request, it is answered
     /// only under the charter that added it: its TLS key or its journal may have been replaced since, and
     /// anybody can serve the old line at a door.
+    /// So no door gets a new certificate unless the charter of `delivery` `is_current`.
     async fn hand_out(
         &self,
         delivery: &Delivery<'_>,
         all: &[Applicant],
+        is_current: bool,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
         let charter = &delivery.charter.statement;
@@ -311,23 +332,26 @@ impl Apply<'_> {
         let mut listed = Vec::from_iter(all.iter().filter(|it| it.request.is_listed_in(charter)));
         let is_given = |it: &Applicant| self.fingerprints.contains(&it.fingerprint());
         let before = charter.epoch.get().saturating_sub(1);
+        let mut doubtful = Vec::new();
         if let Some(session) =
             delivery.session.filter(|_| before > 0 && !listed.iter().all(|it| is_given(it)))
         {
             let before = admission::signed_charter(session, before).await?.statement;
-            let is_old = |it: &Applicant| !is_given(it) && it.request.is_listed_in(&before);
-            let waiting = listed.iter().filter(|it| it.door.is_some() && is_old(it));
-            applied.warnings.extend(waiting.map(|it| {
-                format!(
-                    "the door of {} shows a request that an earlier charter has admitted, so this run \
-                     gives it no grant; if that host still waits for one, add --fingerprint with what \
-                     `quorate up` prints there",
-                    it.name
-                )
-            }));
-            listed.retain(|it| !is_old(it));
+            let old = listed.extract_if(.., |it| !is_given(it) && it.request.is_listed_in(&before));
+            doubtful.extend(old.filter(|it| it.door.is_some()).map(|it| it.name.clone()));
         }
-        let mut delivered = Box::pin(delivery.deliver(&listed)).await?;
+        let is_proven = |it: &Applicant| is_current || it.door.is_none() || is_given(it);
+        let mut delivered = Box::pin(delivery.deliver(&listed, is_proven)).await?;
+        let is_unproven =
+            |name: &mut MemberId| listed.iter().any(|it| it.name == *name && !is_proven(it));
+        doubtful.extend(delivered.lacking.extract_if(.., is_unproven));
+        applied.warnings.extend(doubtful.iter().map(|name| {
+            format!(
+                "the door of {name} shows a request that was admitted earlier, so this run gives it no \
+                 grant; if that host still waits for one, add --fingerprint with what `quorate up` \
+                 prints there"
+            )
+        }));
         // The founders' requests stay in the file long after they were answered.
         let is_news = |name: &MemberId| {
             before > 0

@@ -42,8 +42,8 @@ pub struct Delivery<'a> {
     pub authority: Option<&'a Path>,
     /// Whether the newcomers get their certificates elsewhere.
     pub own_ca: bool,
-    /// The folder that also gets each grant as a file.
-    pub folder: Option<&'a Path>,
+    /// The file that carries the signatures. Each grant is then also written beside it.
+    pub out: Option<&'a Path>,
 }
 
 /// The result of [`Delivery::deliver`].
@@ -86,18 +86,25 @@ impl Carrier for Post<'_> {
     }
 }
 
-/// Returns the path of a newcomer's grant in `folder`.
+/// Returns the path of a newcomer's grant, which is beside the file `out`.
 pub(crate) fn grant_file(
     file: &DeploymentFile,
-    folder: &Path,
+    out: &Path,
     name: &MemberId,
     is_operator: bool,
 ) -> PathBuf {
     let is_taken = is_operator && file.hosts.iter().any(|host| host.name == *name);
-    folder.join(format!("{}{name}.grant", if is_taken { "operator-" } else { "" }))
+    file::parent(out).join(format!("{}{name}.grant", if is_taken { "operator-" } else { "" }))
 }
 
 impl<'a> Delivery<'a> {
+    /// Returns the same under another charter. A founder's folder has the authority's key only if this
+    /// founder signed first, so the authority is left out unless that is there.
+    pub(crate) fn under(&self, charter: &'a Signed<Charter>) -> Self {
+        let is_there = |it: &&Path| self.session.is_some() || it.join(tls::AUTHORITY_KEY).exists();
+        Self { charter, authority: self.authority.filter(is_there), ..*self }
+    }
+
     pub(crate) async fn post(&self) -> Post<'a> {
         let mailboxes = match self.session {
             Some(session) => Some(Mailboxes::find(session).await),
@@ -125,7 +132,7 @@ impl<'a> Delivery<'a> {
     pub async fn prepare(&self, newcomers: &[&Applicant]) -> Result<(), Failure> {
         let (issued, _) = self.issue(newcomers)?;
         let grants = Vec::from_iter(issued.into_iter().map(|(_, grant)| grant));
-        if self.folder.is_none() && !grants.is_empty() {
+        if self.out.is_none() && !grants.is_empty() {
             self.post().await.post(&self.topic(), &Grant::bundle(&grants)).await?;
         }
         Ok(())
@@ -200,11 +207,16 @@ impl<'a> Delivery<'a> {
     }
 
     /// Enrols the journals and leaves the grants of those `newcomers` that lack theirs. The charter must
-    /// be in force, or be a complete first one.
+    /// be in force, or be a complete first one. Those that are not `is_proven` get no new certificate,
+    /// only a grant that an operator has signed before.
     ///
     /// # Errors
     /// A grant cannot be issued or left, or a journal cannot be enrolled.
-    pub async fn deliver(&self, newcomers: &[&Applicant]) -> Result<Delivered, Failure> {
+    pub async fn deliver(
+        &self,
+        newcomers: &[&Applicant],
+        is_proven: impl Fn(&Applicant) -> bool,
+    ) -> Result<Delivered, Failure> {
         let mut due = Vec::new();
         for newcomer in newcomers {
             if !Box::pin(self.has_grant(newcomer)).await? {
@@ -216,7 +228,8 @@ impl<'a> Delivery<'a> {
         if due.is_empty() {
             return Ok(Delivered::default());
         }
-        let ((own, warnings), others) = (self.issue(&due)?, self.prepared().await?);
+        let proven = Vec::from_iter(due.iter().copied().filter(|it| is_proven(it)));
+        let ((own, warnings), others) = (self.issue(&proven)?, self.prepared().await?);
         let is_first = self.charter.statement.previous.is_none() && self.session.is_none();
         let offered = if is_first { [others, own] } else { [own, others] }.concat();
         let (mut delivered, mut enrolled) =
@@ -269,9 +282,9 @@ impl<'a> Delivery<'a> {
     /// Returns whether a grant that `newcomer` would take awaits it.
     async fn has_grant(&self, newcomer: &Applicant) -> Result<bool, Failure> {
         let topic = grant_topic(&newcomer.line.ticket);
-        let found = match (self.folder, &newcomer.door) {
-            (Some(folder), _) => {
-                let path = grant_file(self.file, folder, &newcomer.name, newcomer.is_operator());
+        let found = match (self.out, &newcomer.door) {
+            (Some(out), _) => {
+                let path = grant_file(self.file, out, &newcomer.name, newcomer.is_operator());
                 Vec::from_iter(files::read_bytes(&path).ok())
             }
             (None, Some(door)) => {
@@ -295,8 +308,8 @@ impl<'a> Delivery<'a> {
         newcomer: &Applicant,
         grant: &[u8],
     ) -> Result<Result<(), String>, Failure> {
-        if let Some(folder) = self.folder {
-            let path = grant_file(self.file, folder, &newcomer.name, newcomer.is_operator());
+        if let Some(out) = self.out {
+            let path = grant_file(self.file, out, &newcomer.name, newcomer.is_operator());
             file::replace(&path, grant, Replace::DURABLE)
                 .map_err(|why| Failure::file(&path, why))?;
         }
@@ -309,7 +322,7 @@ impl<'a> Delivery<'a> {
         if self.session.is_some() || newcomer.door.is_none() && !self.doors.is_empty() {
             posts.push(self.post().await.post(&topic, grant).await);
         }
-        if self.folder.is_some() || posts.iter().any(Result::is_ok) {
+        if self.out.is_some() || posts.iter().any(Result::is_ok) {
             return Ok(Ok(()));
         }
         let failure = posts.into_iter().find_map(Result::err);

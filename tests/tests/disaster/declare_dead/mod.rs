@@ -176,6 +176,12 @@ fn new_hosts_join_although_the_tls_authority_is_kept_elsewhere() {
 }
 
 #[test]
+#[ignore = "three minutes; needs etcd, etcdctl and jq"]
+fn new_hosts_need_sinks_and_one_that_never_starts_holds_up_no_other() {
+    with_new_hosts("stalled_host");
+}
+
+#[test]
 #[ignore = "three minutes; needs etcd, etcdctl, jq and script"]
 fn prompts_lead_from_lost_shared_hosts_to_three_members_in_one_terminal() {
     let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/terminal"];

@@ -34,6 +34,16 @@ fn each_edit_of_the_file_becomes_one_amendment() {
 }
 
 #[test]
+fn a_founders_old_request_gets_no_certificate_during_an_outage() {
+    run("old-request");
+}
+
+#[test]
+fn no_coordinator_without_sinks_joins_those_that_page_unless_the_file_says_so() {
+    run("sinks");
+}
+
+#[test]
 fn an_exported_file_has_no_difference_to_its_charter() {
     run("export");
 }

@@ -1,6 +1,5 @@
 //! The part of `apply` without coordinators: an operator's key, the founding, and that operator's grant.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
@@ -10,14 +9,14 @@ use quorate_attest::signed::Signed;
 use quorate_platform::pace;
 use tokio::net::TcpStream;
 
-use super::{Applied, Apply, CONNECT_WITHIN, POLL, signing};
+use super::{Applied, Apply, CONNECT_WITHIN, POLL};
 use crate::admission::Newcomer;
 use crate::deployment::{Addresses, HostPort};
 use crate::description::DeploymentFile;
 use crate::door::Doors;
 use crate::failure::Failure;
 use crate::files;
-use crate::membership::{self, Applicant, Delivery, Difference, Seat};
+use crate::membership::{self, Applicant, Difference, Seat};
 use crate::round::Round;
 use crate::session::Session;
 use crate::signing::Signer;
@@ -86,12 +85,12 @@ impl Apply<'_> {
     }
 
     /// Serves the hosts of the first charter that still wait, while too few coordinators run. Fails with
-    /// `silence` if there is none.
+    /// `silence` if there is none. Unless the operator `is_new`, this may be an outage long after the founding.
     pub(super) async fn resume_founding(
         &self,
         file: &DeploymentFile,
-        session: &Session,
-        (signers, authority): (&[Signer], Option<&Path>),
+        (session, is_new): (&Session, bool),
+        own: (&[Signer], Option<&Path>),
         silence: Failure,
         applied: &mut Applied,
     ) -> Result<(), Failure> {
@@ -107,22 +106,12 @@ impl Apply<'_> {
         if waiting.count() == 0 && self.out.is_none() && !applied.changed {
             return Err(silence);
         }
-        let delivery = Delivery {
-            file,
-            charter: &first,
-            coordinators: &BTreeMap::new(),
-            session: None,
-            doors: &doors,
-            signers,
-            authority,
-            own_ca: self.own_ca,
-            folder: self.folder(),
-        };
+        let delivery = self.delivery((file, &first), &doors, own);
         applied.note(&first.statement);
         applied
             .waits_for
             .push("no coordinator answers yet; run `sudo quorate up` on each host".to_owned());
-        Box::pin(self.hand_out(&delivery, &all, applied)).await
+        Box::pin(self.hand_out(&delivery, &all, is_new, applied)).await
     }
 }
 
@@ -161,10 +150,7 @@ impl Entry<'_> {
             return Ok(false);
         };
         let trust = file.trust(seat.table(file)?.party.as_ref());
-        let path = self
-            .apply
-            .folder()
-            .map(|folder| membership::grant_file(file, folder, &seat.name, true));
+        let path = self.apply.out.map(|out| membership::grant_file(file, out, &seat.name, true));
         let mut found = Vec::from_iter(path.and_then(|path| files::read_bytes(&path).ok()));
         found.extend(
             at_hand.iter().filter(|(name, _)| *name == seat.name).map(|(_, it)| it.clone()),
@@ -202,32 +188,22 @@ impl Entry<'_> {
         let own = [self.seat.key()];
         let keys = if apply.keys.is_empty() { &own[..] } else { apply.keys };
         let signers = keys.iter().map(|key| Signer::open(key)).collect::<Result<Vec<_>, _>>()?;
-        let (new, coordinators) = (Vec::from_iter(all), BTreeMap::new());
+        let new = Vec::from_iter(all);
         let authority = apply.authority.map_or_else(|| self.seat.authority(), Path::to_owned);
         let (mut round, mut is_signed) = (Round::new(charter, None), false);
         loop {
             let signed = round.signed().clone();
-            let delivery = Delivery {
-                file,
-                charter: &signed,
-                coordinators: &coordinators,
-                session: None,
-                doors: &doors,
-                signers: &signers,
-                authority: Some(&authority),
-                own_ca: apply.own_ca,
-                folder: apply.folder(),
-            };
+            let delivery = apply.delivery((file, &signed), &doors, (&signers, Some(&authority)));
             if is_signed {
                 // The doors close once the hosts are admitted.
-                drop(Box::pin(apply.pass_on(&mut round, &delivery, &new)).await);
+                drop(Box::pin(delivery.pass_on(&mut round, &new)).await);
             } else if !Box::pin(apply.sign(&mut round, &delivery, &new, applied)).await? {
                 return Ok(());
             }
             applied.signers = round.signers();
             if round.is_complete() {
-                let delivery = Delivery { charter: round.signed(), ..signing::with_key(&delivery) };
-                let delivered = Box::pin(delivery.deliver(&new)).await?;
+                let delivery = delivery.under(round.signed());
+                let delivered = Box::pin(delivery.deliver(&new, |_| true)).await?;
                 applied.changed |= !delivered.granted.is_empty();
                 applied.has_delivered(&delivered);
                 applied.next_steps.push(

@@ -1,7 +1,5 @@
 //! The screen, the prompt and the round of `quorate apply`.
 
-use std::path::Path;
-
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::shell;
@@ -9,24 +7,17 @@ use quorate_proto::names::last;
 
 use super::{Applied, Apply, NewKeys, POLL};
 use crate::admission::{may_grant, signed_charter};
-use crate::amendment::{Change, Review, describe_parties};
+use crate::amendment::describe_parties;
 use crate::deployment::warning_lines;
 use crate::description::DeploymentFile;
 use crate::failure::{Failure, LocalReason};
 use crate::guide::arm;
 use crate::guide::confirm::{Danger, Question};
-use crate::membership::{Applicant, Delivery};
-use crate::round::{AMENDMENTS, Round, short_names};
+use crate::membership::{Applicant, Delivery, differing};
+use crate::round::{Round, short_names};
 use crate::session::Session;
 use crate::signing::Signer;
 use crate::tls;
-
-/// Returns `delivery` without its authority if the key of that is not there. A founder's folder has one
-/// only if this founder signed first.
-pub(super) fn with_key<'a>(delivery: &Delivery<'a>) -> Delivery<'a> {
-    let is_there = |it: &&Path| delivery.session.is_some() || it.join(tls::AUTHORITY_KEY).exists();
-    Delivery { authority: delivery.authority.filter(is_there), ..*delivery }
-}
 
 impl Apply<'_> {
     /// Shows `round` and asks, unless the caller has signed it before. Then signs, and passes it on.
@@ -38,7 +29,7 @@ impl Apply<'_> {
         new: &[&Applicant],
         applied: &mut Applied,
     ) -> Result<bool, Failure> {
-        let others = Box::pin(self.gather(round, delivery)).await?;
+        let others = Box::pin(delivery.gather(round)).await?;
         let charters = || round.basis().into_iter().chain([round.text()]);
         let may_sign =
             delivery.signers.iter().all(|own| charters().any(|it| may_grant(it, own.vkey())));
@@ -62,6 +53,12 @@ impl Apply<'_> {
                 }
             }
         }
+        if may_sign && !has_signed {
+            match Box::pin(delivery.check_sinks(new)).await {
+                Err(failure) if self.dry_run => applied.lacks(&[failure]),
+                checked => checked?,
+            }
+        }
         if self.dry_run || !may_sign && self.keys.is_empty() {
             applied.changed |= self.dry_run && !has_signed;
             applied
@@ -81,57 +78,9 @@ impl Apply<'_> {
                 tls::create_authority(folder, &delivery.file.network)?;
             }
         }
-        Box::pin(self.pass_on(round, delivery, new)).await?;
+        Box::pin(delivery.pass_on(round, new)).await?;
         applied.signers = round.signers();
         Ok(true)
-    }
-
-    /// Adds the others' signatures. Returns the other texts that they have posted for the same epoch.
-    async fn gather(
-        &self,
-        round: &mut Round<Charter>,
-        delivery: &Delivery<'_>,
-    ) -> Result<Vec<Round<Charter>>, Failure> {
-        let found = match self.out {
-            Some(path) if path.exists() => vec![Round::read(&[path], round.basis())?],
-            Some(_) => Vec::new(),
-            None => Round::find(&delivery.post().await, AMENDMENTS, round.basis()).await?,
-        };
-        let (same, others): (Vec<_>, Vec<_>) =
-            found.into_iter().partition(|it| it.text() == round.text());
-        if let Some((path, other)) = self.out.zip(others.first()) {
-            return Err(Failure::unverified(format!(
-                "{}: {}",
-                path.display(),
-                differing(other, round.text())
-            ))
-            .help("get the same quorate.toml as its signers; or begin anew with another --out"));
-        }
-        same.iter().try_for_each(|copy| round.add(copy.signed()))?;
-        Ok(others)
-    }
-
-    /// Leaves the grants that this machine can issue, and then the signatures, unless they are there.
-    /// A door or a mailbox may have lost them.
-    pub(super) async fn pass_on(
-        &self,
-        round: &mut Round<Charter>,
-        delivery: &Delivery<'_>,
-        new: &[&Applicant],
-    ) -> Result<(), Failure> {
-        let signed = round.signed().clone();
-        let delivery = Delivery { charter: &signed, ..with_key(delivery) };
-        let mut posted = Round::new(round.text().clone(), round.basis());
-        Box::pin(self.gather(&mut posted, &delivery)).await?;
-        round.add(posted.signed())?;
-        if delivery.signers.iter().all(|it| posted.is_signed_by(it.vkey())) {
-            return Ok(());
-        }
-        Box::pin(delivery.prepare(new)).await?;
-        match self.out {
-            Some(path) => round.write(path),
-            None => round.post(&delivery.post().await).await,
-        }
     }
 
     fn show(
@@ -254,7 +203,7 @@ impl Apply<'_> {
             }
             tokio::time::sleep(POLL).await;
             // A change of the leader or of the coordinators is no reason to give up.
-            drop(Box::pin(self.gather(round, delivery)).await);
+            drop(Box::pin(delivery.gather(round)).await);
             let Ok(now) = signed_charter(session, 0).await else { continue };
             if now.statement == *round.text() {
                 round.add(&now)?;
@@ -269,53 +218,8 @@ impl Apply<'_> {
             }
         }
         applied.signers = round.signers();
-        Box::pin(check_certifiable(&Delivery { charter: round.signed(), ..*delivery }, new))
-            .await?;
-        Box::pin(round.submit(session)).await?;
+        Box::pin(delivery.submit(round, session, new)).await?;
         applied.changed = true;
         Ok(true)
     }
-}
-
-/// Says how the text that `other` signers have passed on differs from the caller's `own`.
-pub(in crate::guide) fn differing(other: &Round<Charter>, own: &Charter) -> String {
-    let changes = Review::of(own, other.text(), &[]).changes;
-    let describe = |it: &Change| {
-        let [own, theirs] =
-            [&it.before, &it.after].map(|value| value.as_deref().unwrap_or("nothing"));
-        format!("{} is {theirs} there and {own} here", it.name)
-    };
-    // The name of a new log follows from everything else.
-    let causes = changes.iter().filter(|it| it.name != "origin" || changes.len() == 1);
-    let signers = Some(other.signers().join(", ")).filter(|it| !it.is_empty());
-    format!(
-        "{} signed another charter than your file yields, and signatures on the two do not add up: {}",
-        signers.as_deref().unwrap_or("others"),
-        Vec::from_iter(causes.map(describe)).join("; ")
-    )
-}
-
-/// Refuses to add a coordinator for which nobody has issued a certificate. It would count, and not run.
-pub(in crate::guide) async fn check_certifiable(
-    delivery: &Delivery<'_>,
-    new: &[&Applicant],
-) -> Result<(), Failure> {
-    let has_parties = delivery.charter.statement.has_parties();
-    // A party answers for its own hosts, and has signed. A file has no room for certificates.
-    if delivery.authority.is_some() || delivery.own_ca || delivery.folder.is_some() || has_parties {
-        return Ok(());
-    }
-    let prepared = delivery.prepared().await?;
-    let is_lacking = |it: &&&Applicant| {
-        it.request.coordinator().is_some()
-            && prepared.iter().all(|(request, _)| *request != it.fingerprint())
-    };
-    new.iter().find(is_lacking).map_or(Ok(()), |host| {
-        Err(Failure::config(format!(
-            "the amendment has its signatures, but is not submitted: nobody has issued the certificate \
-             of the new coordinator on {}",
-            host.name
-        ))
-        .help("have the operator with ca.key run `quorate apply`; or add --authority DIR, or --own-ca"))
-    })
 }

@@ -20,13 +20,11 @@ use crate::admission::{self, Standing};
 use crate::description::{DeploymentFile, Host};
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
-use crate::guide::apply::signing::{check_certifiable, differing};
 use crate::guide::confirm::{Danger, Question, unconfirmed};
 use crate::guide::console::Aside;
 use crate::guide::report::{Next, Place};
-use crate::mailbox::Mailboxes;
-use crate::membership::{self, Applicant, Delivery};
-use crate::round::{AMENDMENTS, Round};
+use crate::membership::{self, Applicant, Delivery, differing};
+use crate::round::Round;
 use crate::signing::Signer;
 
 /// A new host, and the dead member that it is for.
@@ -148,14 +146,20 @@ impl Guide<'_> {
             signers: &signers,
             authority: authority.as_deref(),
             own_ca: self.args.own_ca,
-            folder: None,
+            out: None,
         };
-        let turn = if !listed.is_empty() {
-            Box::pin(self.grant(&delivery, &listed)).await
-        } else if let Some((heading, next)) = obstacle {
+        // An admitted host that never starts must not hold up another member's host or rejoin.
+        let has_certificates = Box::pin(self.grant(&delivery, &listed)).await?;
+        let turn = if let Some((heading, next)) = obstacle {
             self.reporter.hand_over(heading, next, Exit::Precondition).await
-        } else {
+        } else if !new.is_empty() {
             Box::pin(self.amend(&delivery, standing, &new)).await
+        } else if !agenda.returned.is_empty() || !agenda.proposals.is_empty() {
+            return Ok(None);
+        } else if has_certificates {
+            self.await_hosts(&Vec::from_iter(listed.into_iter().map(|it| it.member))).await
+        } else {
+            self.await_issuer("start-hosts").await
         };
         turn.map(Some)
     }
@@ -208,15 +212,14 @@ impl Guide<'_> {
         standing: &Standing,
         new: &[Successor],
     ) -> Result<Turn, Failure> {
-        let (old, applicants) =
-            (&standing.charter, Vec::from_iter(hosts(new).into_iter().cloned()));
-        let draft = membership::admit(delivery.file, standing, &applicants)?;
-        let (mut round, mailboxes) =
-            (Round::new(draft.charter, Some(old)), Mailboxes::find(self.session).await);
-        let mut posted = Round::<Charter>::find(&mailboxes, AMENDMENTS, Some(old)).await?;
-        if let Some(same) = posted.iter().find(|it| it.text() == round.text()) {
-            round.add(same.signed())?;
-        }
+        let (old, hosts) = (&standing.charter, hosts(new));
+        let draft = membership::admit(
+            delivery.file,
+            standing,
+            &Vec::from_iter(hosts.iter().copied().cloned()),
+        )?;
+        let mut round = Round::new(draft.charter, Some(old));
+        let mut posted = Box::pin(delivery.gather(&mut round)).await?;
         if round.signers().is_empty() && !self.can_certify() {
             return self.await_issuer("requested").await;
         }
@@ -224,22 +227,18 @@ impl Guide<'_> {
             if round.is_complete() || round.is_signed_by(signer.vkey()) {
                 continue;
             }
+            Box::pin(delivery.check_sinks(&hosts)).await?;
             self.console
                 .explain(&format!("The amendment for {} to sign:", last(signer.name().as_str())));
             draft.warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
-            Box::pin(self.warn_of_missing_sinks(delivery.file, standing, &applicants)).await;
             self.confirm_hosts(old, round.text(), new)?;
-            let ahead = Delivery { charter: round.signed(), ..*delivery };
-            Box::pin(ahead.prepare(&hosts(new))).await?;
             round.sign([signer])?;
-            round.post(&mailboxes).await?;
+            Box::pin(delivery.pass_on(&mut round, &hosts)).await?;
             self.reporter.restart();
         }
         if round.is_complete() {
-            let complete = Delivery { charter: round.signed(), ..*delivery };
-            Box::pin(check_certifiable(&complete, &hosts(new))).await?;
             // Each signer's run submits it, in case the last one is interrupted.
-            round.submit(self.session).await?;
+            Box::pin(delivery.submit(&round, self.session, &hosts)).await?;
             return Ok(Turn::Again);
         }
         let mut summary = "The amendment for the new hosts needs another signature.".to_owned();
@@ -297,20 +296,17 @@ impl Guide<'_> {
         Ok(())
     }
 
-    /// Delivers the grants that the `listed` hosts lack, and waits for them.
+    /// Delivers the grants that the `listed` hosts lack. Returns whether each has its certificates.
     async fn grant(
         &mut self,
         delivery: &Delivery<'_>,
         listed: &[Successor],
-    ) -> Result<Turn, Failure> {
-        let delivered = Box::pin(delivery.deliver(&hosts(listed))).await?;
+    ) -> Result<bool, Failure> {
+        let delivered = Box::pin(delivery.deliver(&hosts(listed), |_| true)).await?;
         if !delivered.warnings.is_empty() {
             self.reporter.note(format!("warning: {}", delivered.warnings.join("; ")));
         }
-        if !delivered.lacking.is_empty() {
-            return self.await_issuer("start-hosts").await;
-        }
-        self.await_hosts(&Vec::from_iter(listed.iter().map(|it| it.member.clone()))).await
+        Ok(delivered.lacking.is_empty())
     }
 
     async fn await_issuer(&mut self, stage: &'static str) -> Result<Turn, Failure> {

@@ -1,5 +1,7 @@
 //! The operators' steps that bring the dead members back, once their hosts run.
 
+use std::time::Duration;
+
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{CONTENTS, EMPTY, Readmission};
 use quorate_attest::id::MemberId;
@@ -8,6 +10,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::planner::{Agenda, Operation, UP};
+use tokio::time::Instant;
 
 use super::attested::Attested;
 use super::decisions::one_vote;
@@ -23,6 +26,10 @@ use crate::guide::report::{Next, Place};
 use crate::proposal::preflight::DryRun;
 use crate::proposal::{executors, open_draft};
 
+/// The time for which a rejoin waits for the other admitted hosts to start.
+const STRAGGLERS: Duration = Duration::from_mins(1);
+const STRAGGLERS_WITHOUT_WAIT: Duration = Duration::from_secs(10);
+
 /// The progress of one run in growing back.
 #[derive(Default)]
 pub(super) struct Progress {
@@ -36,6 +43,8 @@ pub(super) struct Progress {
     pub(super) has_newcomers: bool,
     /// Whether this run waits, and has proposed a rejoin without a veto window.
     skips_windows: bool,
+    /// When this run first saw a host that runs beside an admitted one that does not.
+    first_return: Option<Instant>,
 }
 
 impl Guide<'_> {
@@ -46,9 +55,12 @@ impl Guide<'_> {
         agenda: &Agenda,
     ) -> Result<Option<Turn>, Failure> {
         // The rejoins are proposed together, so that their veto windows overlap.
-        if agenda.proposals.is_empty() && !agenda.joined.is_empty() {
+        if agenda.proposals.is_empty()
+            && !agenda.joined.is_empty()
+            && !self.has_waited_for_hosts(agenda)
+        {
             // No door is open, so their daemons may be starting.
-            if !self.reporter.waits() && self.is_settling() {
+            if !self.reporter.waits() && (self.is_settling() || !agenda.returned.is_empty()) {
                 self.memory.growth.has_newcomers = true;
                 return self.reporter.pause().await.map(Some);
             }
@@ -87,6 +99,14 @@ impl Guide<'_> {
         self.propose(intent, one_vote(key, confirm), &Attested::NONE, agenda).await.map(Some)
     }
 
+    /// Returns whether the members whose hosts run have waited long enough for those whose hosts do not.
+    fn has_waited_for_hosts(&mut self, agenda: &Agenda) -> bool {
+        let limit = if self.reporter.waits() { STRAGGLERS } else { STRAGGLERS_WITHOUT_WAIT };
+        !agenda.returned.is_empty()
+            && self.memory.growth.first_return.get_or_insert_with(Instant::now).elapsed()
+                >= limit.min(self.args.limit / 2)
+    }
+
     /// Asks the agent whether the rejoin of `intent` would find an empty directory and lose nothing.
     async fn finds_empty(&self, intent: &mut Intent, charter: &Charter) -> Result<bool, Failure> {
         intent.complete_rejoin(self.console).await?;
@@ -117,7 +137,8 @@ impl Guide<'_> {
         self.memory.growth.has_newcomers = true;
         let summary = format!(
             "The new hosts of {} are admitted, and `quorate up` there now starts them. Repeat any \
-             that has stopped.",
+             that has stopped.\nTo give one up, run `sudo quorate up` on another machine, and this command \
+             with the fingerprint that it prints.",
             names(joined).join(", ")
         );
         let again = (!self.reporter.waits())

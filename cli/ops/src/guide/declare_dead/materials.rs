@@ -1,35 +1,18 @@
 //! The deployment's file and the TLS authority, which new hosts need from an operator's machine.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use quorate_attest::charter::{Charter, CoordinatorAddress};
 use quorate_attest::id::MemberId;
-use quorate_platform::pace;
 use quorate_proto::planner::Agenda;
 
 use super::Guide;
 use crate::admission::{self, Standing};
 use crate::deployment::HostPort;
-use crate::description::{DeploymentFile, FILE, Host, Surroundings};
+use crate::description::{DeploymentFile, FILE};
 use crate::failure::Failure;
-use crate::membership::{self, Applicant};
+use crate::membership;
 use crate::tls;
-
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// Returns whether `file` gives `host` a coordinator without any sink.
-fn lacks_sinks(file: &DeploymentFile, host: &Host, standing: &Standing) -> bool {
-    let (charter, coordinators) = (&standing.charter, &standing.coordinators);
-    let around = Surroundings { charter, coordinators, program: None };
-    let has_sinks = |text: &String| {
-        let settings = text.parse::<toml::Table>().unwrap_or_default();
-        let sinks = settings.get("notify").and_then(|it| it.get("sinks")?.as_table());
-        sinks.is_some_and(|all| !all.is_empty())
-    };
-    // The sinks do not depend on the coordinator's id.
-    file.coordinator_files(host, 1, &around).is_ok_and(|files| !files.values().any(has_sinks))
-}
 
 /// Words `failure` with its next step, for a line in a report.
 pub(super) fn with_help(failure: &Failure) -> String {
@@ -94,32 +77,6 @@ impl Guide<'_> {
             Ok(file) => file.path.display().to_string(),
             Err(failure) => format!("a valid {FILE} ({})", with_help(&failure)),
         }
-    }
-
-    /// Warns of the `new` coordinators that would page nobody, although a running one has sinks.
-    pub(super) async fn warn_of_missing_sinks(
-        &self,
-        file: &DeploymentFile,
-        standing: &Standing,
-        new: &[Applicant],
-    ) {
-        let hosts = file.hosts.iter().filter(|host| new.iter().any(|it| it.name == host.name));
-        let silent = hosts.filter(|host| lacks_sinks(file, host, standing));
-        let silent = Vec::from_iter(silent.map(|host| host.name.as_str()));
-        if silent.is_empty() {
-            return;
-        }
-        let client = self.session.client.clone().with_deadline(pace::extend(ANSWER_WITHIN));
-        let answers = Box::pin(client.inspect_sinks()).await;
-        let mut running = answers.into_iter().filter_map(|(_, answer)| answer.ok());
-        let Some(other) = running.find(|it| !it.sinks.is_empty()) else { return };
-        self.console.explain(&format!(
-            "warning: {} has no sink for {}, so a coordinator there pages nobody. Add the sinks of \
-             coordinator {} as [sink.NAME], put their secrets there, and run `sudo quorate up` again",
-            file.path.display(),
-            silent.join(", "),
-            other.coordinator_id
-        ));
     }
 
     /// Adds the coordinators that a recovery has removed from the hosts of `lost`, so that an exported
