@@ -246,6 +246,11 @@ impl Failure {
         masked
     }
 
+    /// Words it together with its next step, for one line of a report.
+    pub fn with_help(&self) -> String {
+        self.help.as_ref().map_or_else(|| self.to_string(), |help| format!("{self}; {help}"))
+    }
+
     /// Adds the next step.
     #[must_use]
     pub fn help(mut self, help: impl Into<String>) -> Self {

@@ -235,7 +235,7 @@ pub(super) fn explain(old: &Charter, new: &Charter, env: &Env) {
 pub(super) async fn base(file: Option<&Path>, env: &Env) -> Result<Charter, Failure> {
     match file {
         Some(path) => Ok(files::read_amendment(path)?.statement),
-        None => amendment::current(&env.session()?).await,
+        None => env.session()?.charter().await,
     }
 }
 

@@ -48,12 +48,11 @@ impl Sources {
 
     /// Returns the `recover settle` that finds the same differences again.
     fn command(&self) -> shell::Command {
-        let agents = self.agents.iter().map(|it| ("--agent", it.clone()));
-        let states = self.agent_state.iter().map(|it| ("--agent-state", it.display().to_string()));
-        let ignored = self.ignore_agent.iter().map(|it| ("--ignore-agent", it.clone()));
-        let kept = self.keep.iter().map(|it| ("--keep", it.to_string()));
-        let options = agents.chain(states).chain(ignored).chain(kept);
-        options.fold(shell::quorate("recover settle"), |all, (flag, value)| all.option(flag, value))
+        shell::quorate("recover settle")
+            .options("--agent", &self.agents)
+            .options("--agent-state", self.agent_state.iter().map(|it| it.display()))
+            .options("--ignore-agent", &self.ignore_agent)
+            .options("--keep", &self.keep)
     }
 }
 

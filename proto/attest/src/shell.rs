@@ -46,6 +46,12 @@ impl Command {
         self
     }
 
+    /// Adds the option `flag` once for each of `values`.
+    #[must_use]
+    pub fn options(self, flag: &'static str, values: impl IntoIterator<Item: Display>) -> Self {
+        values.into_iter().fold(self, |command, value| command.option(flag, value))
+    }
+
     /// Adds a flag and its value, joined by `=` if the value begins with a dash.
     #[must_use]
     pub fn option(mut self, flag: &'static str, value: impl Display) -> Self {

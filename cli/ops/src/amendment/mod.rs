@@ -28,12 +28,6 @@ pub use settings::{Setting, set, settings};
 pub(crate) use watched::ungated_former_hosts;
 
 use crate::failure::{Failure, chain};
-use crate::session::Session;
-
-/// Fetches the charter in force.
-pub async fn current(session: &Session) -> Result<Charter, Failure> {
-    session.charter().await
-}
 
 /// Returns the same charter for the next epoch, without the lines that applied only to its own amendment.
 ///

@@ -122,8 +122,7 @@ impl Applied {
     }
 
     fn lacks(&mut self, missing: &[Failure]) {
-        let step = |it: &Failure| format!("{it}; {}", it.help.as_deref().unwrap_or_default());
-        self.waits_for.extend(missing.iter().map(step));
+        self.waits_for.extend(missing.iter().map(Failure::with_help));
     }
 
     fn has_delivered(&mut self, delivered: &Delivered) {

@@ -69,6 +69,19 @@ impl Question {
         ))
     }
 
+    /// Creates the prompt before the approval of a text whose parameters the operator has not typed.
+    pub(super) fn of_approval(text: &Proposal) -> Self {
+        let mut impact = vec![format!("reason      {}", text.reason.to_text())];
+        impact.extend(text.param.iter().map(|param| format!("param       {param}")));
+        let act = format!("approve {} {}", text.kind, text.target);
+        Self::of_run(text, "approve").unwrap_or(Self::new(
+            Danger::Cluster,
+            &text.cluster,
+            act,
+            impact,
+        ))
+    }
+
     /// Prompts, or takes the answer from the flags. Returns the number of answering members that
     /// the operator expects, for the server to check.
     ///
@@ -182,11 +195,8 @@ impl Question {
             }
         }
         if self.danger < Danger::Irreversible {
-            let answer = console.ask(&format!("{}? [y/N] ", self.act))?;
-            return match answer.to_lowercase().as_str() {
-                "y" | "yes" => Ok(expected),
-                _ => Err(self.refused("the answer was no")),
-            };
+            let agrees = console.agrees(&format!("{}?", self.act))?;
+            return if agrees { Ok(expected) } else { Err(self.refused("the answer was no")) };
         }
         let typed =
             console.ask(&format!("{} cannot be undone. Type the {owner}'s name: ", self.act))?;

@@ -93,6 +93,11 @@ pub trait Console {
         limit: Duration,
     ) -> Pending<'a, Exit>;
 
+    /// Prompts for a yes or a no. Anything but a yes is a no.
+    fn agrees(&self, question: &str) -> Result<bool, Failure> {
+        Ok(matches!(self.ask(&format!("{question} [y/N] "))?.to_lowercase().as_str(), "y" | "yes"))
+    }
+
     /// Prepares calls to the coordinators.
     fn session(&self) -> Result<Session, Failure> {
         Session::open(&self.options())

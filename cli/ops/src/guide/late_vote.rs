@@ -11,7 +11,7 @@ use quorate_proto::client::late_vote_topic;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Decision, DecisionRef, GetDecisionRequest};
 
-use super::confirm::{Danger, Question};
+use super::confirm::Question;
 use super::console::Console;
 use super::submission::Submission;
 use super::vote::signed;
@@ -58,14 +58,7 @@ pub async fn approve(
         return Ok(());
     }
     submit.limits.check_open(&ban, &[])?;
-    let mut impact = vec![format!("reason      {}", ban.reason.to_text())];
-    impact.extend(ban.param.iter().map(|param| format!("param       {param}")));
-    let act = format!("approve {} {}", ban.kind, ban.target);
-    Question::new(Danger::Cluster, &ban.cluster, act, impact).settle(
-        &submit.confirm,
-        None,
-        console,
-    )?;
+    Question::of_approval(&ban).settle(&submit.confirm, None, console)?;
 
     let note = signed(&signer, &ban, VoteChoice::Approve, console)?.to_bytes();
     let post = |id| {

@@ -482,11 +482,10 @@ impl Start<'_> {
     }
 
     fn command(&self) -> shell::Command {
-        let mut command = shell::quorate("system start");
-        let context = self.console.options().context;
-        command = self.args.cluster.iter().fold(command, |it, name| it.option("--cluster", name));
-        command = self.args.dead.iter().fold(command, |it, dead| it.option("--dead", dead));
-        context.into_iter().fold(command, |it, name| it.option("--context", name))
+        shell::quorate("system start")
+            .options("--cluster", &self.args.cluster)
+            .options("--dead", &self.args.dead)
+            .options("--context", self.console.options().context)
     }
 
     /// Returns the failure for a survivor whose preflight does not pass.

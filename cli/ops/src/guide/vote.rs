@@ -231,27 +231,14 @@ async fn approve_once(
     // It may have parameters that this operator has not typed. `vote approve` itself asks only
     // before what is irreversible.
     if danger_of(text.kind.class()) < Danger::Irreversible {
-        let mut impact = vec![format!("reason      {}", text.reason.to_text())];
-        impact.extend(text.param.iter().map(|param| format!("param       {param}")));
-        let (cluster, act) =
-            (text.cluster.to_string(), format!("approve {} {}", text.kind, text.target));
-        let question = Question { danger: Danger::Cluster, cluster, act, impact, answering: None };
-        Question::of_run(&text, "approve").unwrap_or(question).settle(
-            &submit.confirm,
-            None,
-            console,
-        )?;
+        Question::of_approval(&text).settle(&submit.confirm, None, console)?;
     }
-    Box::pin(approve(&shown.id, submit, console)).await
+    Box::pin(approve(None, &shown.id, submit, console)).await
 }
 
-/// Approves the proposal `id` without following it. The caller asks for its attestations.
-pub async fn approve(id: &str, submit: &Submission, console: &dyn Console) -> Result<(), Failure> {
-    approve_after(None, id, submit, console).await
-}
-
-/// Like [`approve`], with the caller's `review`.
-pub(super) async fn approve_after(
+/// Approves the proposal `id` without following it. The caller asks for its attestations, or has its own
+/// `review`.
+pub(super) async fn approve(
     review: Option<Review<'_>>,
     id: &str,
     submit: &Submission,

@@ -35,10 +35,7 @@ impl Steps {
             }
             step(&host)
         });
-        done.map(drop).map_err(|failure| match &failure.help {
-            Some(help) => format!("{failure}; {help}"),
-            None => failure.to_string(),
-        })
+        done.map(drop).map_err(|failure| failure.with_help())
     }
 
     /// Returns the host's identity for its collection, whose log ends under `charter`.

@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
-use quorate_attest::signed::Signed;
 use quorate_node::playbook::Playbook;
+use quorate_ops::admission::signed_charter;
 use quorate_ops::amendment::Review;
-use quorate_ops::failure::{Failure, chain};
+use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, playbook};
-use quorate_proto::pb::v1::{self, Consistency, GetCharterRequest};
+use quorate_proto::pb::v1::Consistency;
 use serde::Serialize;
 
 use crate::command::round::brief_session;
@@ -68,11 +68,9 @@ pub(super) async fn predecessor(
 }
 
 async fn fetch(epoch: u64, env: &Env) -> Result<Charter, Failure> {
-    let (consistency, view) = (Consistency::Stale.into(), v1::View::Full.into());
-    let request = GetCharterRequest { epoch, consistency, view };
-    let answer = brief_session(env)?.client.get_charter(request).await?;
-    let signed = Signed::<Charter>::parse(&answer.charter.unwrap_or_default().note);
-    signed.map(|signed| signed.statement).map_err(|error| Failure::unverified(chain(&error)))
+    let mut session = brief_session(env)?;
+    session.consistency = Consistency::Stale.into();
+    Ok(signed_charter(&session, epoch).await?.statement)
 }
 
 /// Reads playbooks that `charter` must pin.

@@ -152,10 +152,8 @@ pub(crate) async fn run(args: &UpgradeArgs, env: &Env) -> CommandResult {
             if !lost.is_empty() {
                 command = command.option("--lost", upgrade::names(&lost));
             }
-            for cluster in &lossy {
-                command = command.option(ALLOW_LOSS, cluster);
-            }
-            (view.state, view.next) = (State::Shared, Some(command.into()));
+            (view.state, view.next) =
+                (State::Shared, Some(command.options(ALLOW_LOSS, &lossy).into()));
             view.signed_by = round.signers();
         }
         Progress::InForce(answer) => {
@@ -189,7 +187,7 @@ fn given_up(
              left out loses its key, and its host must join again.",
             upgrade::names(lagging)
         ));
-        if agrees("Are their hosts lost for good?", env)? {
+        if env.agrees("Are their hosts lost for good?")? {
             return Ok(lagging.iter().map(|it| it.name.clone()).collect());
         }
     }
@@ -211,7 +209,7 @@ fn lossy(charter: &Charter, args: &UpgradeArgs, env: &Env) -> Result<Vec<Cluster
              can be lost, as with synchronous replication. With asynchronous replication it waits for \
              the operators, unless you allow that loss with {ALLOW_LOSS} {cluster}."
         ));
-        if asks && agrees(&format!("May an automatic failover of {cluster} lose writes?"), env)? {
+        if asks && env.agrees(&format!("May an automatic failover of {cluster} lose writes?"))? {
             lossy.push(cluster.clone());
         }
     }
@@ -220,9 +218,4 @@ fn lossy(charter: &Charter, args: &UpgradeArgs, env: &Env) -> Result<Vec<Cluster
 
 fn may_ask(args: &UpgradeArgs, env: &Env) -> bool {
     args.submission.confirmation.confirm.is_none() && env.can_ask()
-}
-
-fn agrees(question: &str, env: &Env) -> Result<bool, Failure> {
-    let answer = env.ask(&format!("{question} [y/N] "))?;
-    Ok(matches!(answer.to_lowercase().as_str(), "y" | "yes"))
 }

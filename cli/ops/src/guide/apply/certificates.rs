@@ -41,10 +41,7 @@ impl Apply<'_> {
             (self.renewal(delivery.file), delivery.session, self.issuer(delivery.authority));
         let (Some(mut renewal), Some(session), Some(authority)) = parts else { return };
         if let Err(failure) = renewal.issue(session, delivery.signers, charter, &authority).await {
-            let help = failure.help.iter().map(|help| format!("; {help}"));
-            renewal
-                .warnings
-                .push(format!("no certificate is renewed: {failure}{}", String::from_iter(help)));
+            renewal.warnings.push(format!("no certificate is renewed: {}", failure.with_help()));
         }
         applied.has_renewed(renewal);
     }

@@ -163,9 +163,7 @@ impl Entry<'_> {
         }
         let Some(admission) = admission else { return Ok(false) };
         let context = seat.accept(newcomer, &admission)?;
-        let status =
-            context.iter().fold(shell::quorate("status"), |it, name| it.option("--context", name));
-        applied.next_steps.push(status.to_string());
+        applied.next_steps.push(shell::quorate("status").options("--context", context).into());
         applied.changed = true;
         Ok(true)
     }

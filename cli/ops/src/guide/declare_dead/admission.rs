@@ -13,7 +13,6 @@ use quorate_proto::pb::v1::ProposalState;
 use quorate_proto::planner::Agenda;
 
 use super::attested::Attested;
-use super::materials::with_help;
 use super::reporter::Turn;
 use super::{Guide, names};
 use crate::admission::{self, Standing};
@@ -70,7 +69,7 @@ impl Guide<'_> {
             Ok(file) => Box::pin(self.admit_from(&file, (&in_force, &standing), agenda)).await,
             // Old hosts return without it.
             Err(failure) if !is_named => {
-                let why = with_help(&failure);
+                let why = failure.with_help();
                 self.reporter.note(format!("warning: no new host can be admitted: {why}"));
                 Ok(None)
             }

@@ -1,13 +1,12 @@
 //! The operators' steps while the coordinators have a quorum: proposing, voting and following.
 
-use std::path::PathBuf;
-
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Readmission;
 use quorate_attest::proposal::Proposal as Text;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::cost::Cost;
+use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::{last, short};
 use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Preflight, Proposal, ProposalState};
 use quorate_proto::planner::{
@@ -31,7 +30,7 @@ use crate::guide::report::{Next, Place};
 use crate::guide::returns::await_returns;
 use crate::guide::submission::Submission;
 use crate::guide::tally::{missing_operators, operators_needed};
-use crate::guide::vote::{approve, approve_after, withdraw};
+use crate::guide::vote::{approve, withdraw};
 use crate::proposal::{fetch, former};
 use crate::signing::{Signer, sentence};
 
@@ -56,11 +55,6 @@ impl Hosts {
             running: running.map(|member| member.id.to_string()).collect(),
         }
     }
-}
-
-/// Returns the options for one vote by `key`, after which this command follows the decision itself.
-pub(super) fn one_vote(key: PathBuf, confirm: Confirm) -> Submission {
-    Submission { key: Some(key), confirm, ..Submission::default() }
 }
 
 /// Returns whether to offer `stays-off`, which is refused for a host whose agent runs.
@@ -198,25 +192,47 @@ impl Guide<'_> {
             survivor: &declare.survivor,
             why: &renderer.why(step),
         });
-        let key = self.keys()?.swap_remove(0).0;
         let saved = may_stay_off(choice).then(|| charter.survivor_wait_seconds(&self.cluster));
-        let hosts = self.strengthened(Attested::powered_off(attested.clone()));
+        Box::pin(self.open_declaration(self.declaring(declare), saved, charter, agenda)).await
+    }
+
+    /// Returns the request for the planner's declaration, with the caller's options.
+    pub(super) fn declaring(&self, declare: &Declare) -> Intent {
+        let attested = names(&declare.stopped_by(StopEvidence::Attested));
+        let hosts = self.strengthened(Attested::powered_off(attested));
         let target = format!("cluster:{}", self.cluster);
         let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);
         intent.declare(declare, !hosts.staying.is_empty());
         intent.accept_loss = self.args.accept_loss;
         intent.params.extend(self.args.params.iter().map(typed_param));
+        intent
+    }
+
+    /// Shows the screen of a declaration or a restore, asks, and proposes. Its author may save `saved` seconds.
+    pub(super) async fn open_declaration(
+        &mut self,
+        intent: Intent,
+        saved: Option<u64>,
+        charter: &Charter,
+        agenda: &Agenda,
+    ) -> Result<Turn, Failure> {
         let review = |text: &Text, preflights: &[Preflight]| {
+            // Such a restore could not be decided, and every later run would vote on it.
+            if let Some(failed) = preflights.iter().find(|it| !it.passed && self.restore.is_some())
+            {
+                let message = format!("nothing is proposed: {}", failed.failure);
+                return Err(Failure::known(ErrorCode::RuleRefused, message));
+            }
             let agreed = self.review(charter, text, preflights, saved)?;
             Ok((agreed != Attested::by_approving(text))
                 .then(|| former::with_hosts_staying_off(text, charter)))
         };
-        let target = self.open(intent, one_vote(key, None), Some(&review), agenda).await?;
+        let target = self.open(intent, None, Some(&review), agenda).await?;
         Ok(self.note_opened(target))
     }
 
     /// Shows a declaration and asks. `saved` are the seconds that its author may save.
-    pub(super) fn review(
+    fn review(
         &self,
         charter: &Charter,
         text: &Text,
@@ -232,28 +248,17 @@ impl Guide<'_> {
             .map_err(|refusal| self.completed(with_cost(refusal, cost.as_ref()), &hosts))
     }
 
-    /// Opens and approves a proposal that attests `hosts`.
-    pub(super) async fn propose(
-        &mut self,
-        intent: Intent,
-        submit: Submission,
-        hosts: &Attested,
-        agenda: &Agenda,
-    ) -> Result<Turn, Failure> {
-        let opened = self.open(intent, submit, None, agenda).await;
-        let target = opened.map_err(|failure| self.completed(failure, hosts))?;
-        Ok(self.note_opened(target))
-    }
-
     /// Opens and approves a proposal, and returns its target. The coordinators refuse it if another
     /// number of members answers than the advice has seen.
     pub(super) async fn open(
         &self,
         intent: Intent,
-        mut submit: Submission,
+        confirm: Confirm,
         review: Option<Review<'_>>,
         agenda: &Agenda,
     ) -> Result<Option<String>, Failure> {
+        let key = Some(self.keys()?.swap_remove(0).0);
+        let mut submit = Submission { key, confirm, ..Submission::default() };
         submit.expect.answering = Some(agenda.answering);
         submit.known_proposals = Some(self.memory.undecided.clone());
         submit.limits = self.args.limits(intent.kind);
@@ -284,18 +289,18 @@ impl Guide<'_> {
         let (by, voter) = (last(proposer), last(name.as_str()));
         self.console.explain(&format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
         let (text, _) = fetch(self.session, id).await?;
-        let mut submit = one_vote(key.clone(), None);
+        let mut submit = Submission { key: Some(key.clone()), ..Submission::default() };
         submit.limits = self.args.limits(text.kind);
         if text.kind == Kind::DeclareDead {
             let charter = self.session.charter().await?;
             let review = |text: &Text, preflights: &[Preflight]| {
                 self.review(&charter, text, preflights, None).map(|_| None)
             };
-            Box::pin(approve_after(Some(&review), id, &submit, self.console)).await?;
+            Box::pin(approve(Some(&review), id, &submit, self.console)).await?;
         } else {
             let hosts = Attested::by_approving(&text);
             submit.confirm = self.consent(target, &hosts)?.or(self.confirmed_with_hosts(&text));
-            let voted = Box::pin(approve(id, &submit, self.console)).await;
+            let voted = Box::pin(approve(None, id, &submit, self.console)).await;
             voted.map_err(|failure| self.completed(failure, &hosts))?;
         }
         self.memory.votes.insert((id.clone(), key));

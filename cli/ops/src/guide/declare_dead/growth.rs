@@ -13,7 +13,6 @@ use quorate_proto::planner::{Agenda, Operation, UP};
 use tokio::time::Instant;
 
 use super::attested::Attested;
-use super::decisions::one_vote;
 use super::reporter::Turn;
 use super::{Guide, Outlook, names};
 use crate::failure::Failure;
@@ -86,7 +85,6 @@ impl Guide<'_> {
         intent.rejoin.join = agenda.advises(|it| matches!(it, Operation::Rejoin(_)));
         // A limit that allows an unknown loss is left out, so that the text states only what is found.
         intent.accept_loss = self.args.accept_loss.filter(|limit| !limit.covers(Loss::UNKNOWN));
-        let (key, _) = self.keys()?.swap_remove(0);
         let mut confirm = self.consent(&target, &Attested::NONE)?;
         if Box::pin(self.finds_empty(&mut intent, charter)).await? {
             self.memory.growth.skips_windows = self.reporter.waits();
@@ -96,7 +94,9 @@ impl Guide<'_> {
                 confirm = Some(Some(self.cluster.to_string()));
             }
         }
-        self.propose(intent, one_vote(key, confirm), &Attested::NONE, agenda).await.map(Some)
+        let opened = self.open(intent, confirm, None, agenda).await;
+        let target = opened.map_err(|failure| self.completed(failure, &Attested::NONE))?;
+        Ok(Some(self.note_opened(target)))
     }
 
     /// Returns whether the members whose hosts run have waited long enough for those whose hosts do not.

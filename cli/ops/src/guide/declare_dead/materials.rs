@@ -14,11 +14,6 @@ use crate::failure::Failure;
 use crate::membership;
 use crate::tls;
 
-/// Words `failure` with its next step, for a line in a report.
-pub(super) fn with_help(failure: &Failure) -> String {
-    failure.help.as_ref().map_or_else(|| failure.to_string(), |help| format!("{failure}; {help}"))
-}
-
 impl Guide<'_> {
     /// Returns the folder with the authority's key, if this machine has it.
     pub(super) fn authority(&self) -> Option<PathBuf> {
@@ -75,7 +70,7 @@ impl Guide<'_> {
         };
         match found.await {
             Ok(file) => file.path.display().to_string(),
-            Err(failure) => format!("a valid {FILE} ({})", with_help(&failure)),
+            Err(failure) => format!("a valid {FILE} ({})", failure.with_help()),
         }
     }
 

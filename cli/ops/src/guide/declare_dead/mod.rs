@@ -310,24 +310,16 @@ impl Guide<'_> {
 
     /// Like [`Self::by_caller`], for a `line` that has further options.
     fn by_caller_as(&self, line: shell::Command, why: &str) -> Next {
-        let contexts = self.console.options().context.into_iter();
-        let line = contexts.fold(line, |line, it| line.option("--context", it));
-        let line = self.args.keys.iter().fold(line, |line, it| line.option("--key", it.display()));
-        let line = self
-            .args
-            .accept_loss
-            .iter()
-            .fold(line, |line, loss| line.option("--accept-loss", loss));
-        let line = self
-            .args
-            .deployment
-            .iter()
-            .fold(line, |line, it| line.option("--deployment", it.display()));
+        let line = line
+            .options("--context", self.console.options().context)
+            .options("--key", self.args.keys.iter().map(|it| it.display()))
+            .options("--accept-loss", self.args.accept_loss)
+            .options("--deployment", self.args.deployment.iter().map(|it| it.display()));
         let line = if self.args.own_ca { line.flag("--own-ca") } else { line };
         // The line of a restore has its backup as the argument.
         let is_option = |it: &&Param| self.restore.is_none() || it.key.as_str() != "backup";
         let params = self.args.params.iter().filter(is_option).map(typed_param);
-        let line = params.fold(line, |line, param| line.option("--param", param));
+        let line = line.options("--param", params);
         let name = self.own_name();
         let name = name.as_ref().map(|it| last(it.as_str()));
         Next::new(Place::Operator, name, why, &line)

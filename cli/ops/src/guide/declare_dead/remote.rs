@@ -213,8 +213,7 @@ impl Guide<'_> {
                  hosts, which touches no data; {} undoes that.",
                 abort_commands(&survivors)
             ));
-            let answer = self.console.ask("Begin the recovery? [y/N] ")?.to_lowercase();
-            if !["y", "yes"].contains(&answer.as_str()) {
+            if !self.console.agrees("Begin the recovery?")? {
                 return Err(Failure::local(LocalReason::NotConfirmed, "the answer was no")
                     .help("start the silent hosts, or run this command again"));
             }

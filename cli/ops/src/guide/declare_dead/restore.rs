@@ -9,32 +9,26 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, MemberId};
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::AcceptedLoss;
-use quorate_attest::proposal::Proposal as Text;
-use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::names::{last, short};
-use quorate_proto::pb::v1::{
-    BackupStatus, DecisionState, MemberState, Preflight, Proposal, ProposalState,
-};
+use quorate_proto::pb::v1::{BackupStatus, DecisionState, MemberState, Proposal, ProposalState};
 use quorate_proto::planner::{
     Agenda, BACKUP, ClusterState, Member, StopEvidence, backup_of, takes_precedence,
 };
 use quorate_systems as systems;
 
-use super::attested::Attested;
-use super::decisions::one_vote;
 use super::reporter::{Reporter, Turn};
-use super::{Guide, Options, RunMemory, names};
+use super::{Guide, Options, RunMemory};
 use crate::advice::read;
 use crate::clock::{now_ms, timestamp_ms};
 use crate::failure::Failure;
 use crate::failure::exit::{CommandResult, Exit};
 use crate::guide::console::Console;
-use crate::guide::intent::{Intent, parse_param, typed_param};
+use crate::guide::intent::parse_param;
 use crate::guide::snapshot::Snapshot;
 use crate::guide::tally::operators_needed;
-use crate::proposal::{fetch, former};
+use crate::proposal::fetch;
 
 /// The time after a restore in which a repeated command is taken to mean that one.
 const MEANT_FOR: Span = Span::from_secs(3_600);
@@ -260,7 +254,8 @@ impl Guide<'_> {
             )
             .help(format!("first bring one other member back, with `{grow}`")));
         }
-        let key = self.keys()?.swap_remove(0).0;
+        // A missing key must show before a snapshot is sent.
+        self.keys()?;
         let (survivor, digest) = Box::pin(self.choose(restore, state)).await?;
         let declare = state.going_on_from(survivor);
         if let Some(snapshot) = &restore.snapshot {
@@ -272,26 +267,11 @@ impl Guide<'_> {
             state.members.iter().all(|it| !it.has_agent() || !attested.contains(&it.id));
         let saved = (are_silent && !attested.is_empty())
             .then(|| charter.survivor_wait_seconds(&self.cluster));
-        let hosts = self.strengthened(Attested::powered_off(names(&attested)));
-        let target = format!("cluster:{}", self.cluster);
-        let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);
-        intent.declare(&declare, !hosts.staying.is_empty());
+        let mut intent = self.declaring(&declare);
         // A cluster that serves takes writes during the vote, so no number would cover the loss.
         intent.accept_loss = self.args.accept_loss.or(agenda.serves.then_some(AcceptedLoss::Any));
-        intent.params.extend(self.args.params.iter().map(typed_param));
         intent.params.extend(restore.digest.is_none().then(|| format!("{BACKUP}={digest}")));
-        let review = |text: &Text, preflights: &[Preflight]| {
-            // Such a proposal could not be decided, and every later run would vote on it.
-            if let Some(failed) = preflights.iter().find(|it| !it.passed) {
-                let message = format!("nothing is proposed: {}", failed.failure);
-                return Err(Failure::known(ErrorCode::RuleRefused, message));
-            }
-            let agreed = self.review(charter, text, preflights, saved)?;
-            Ok((agreed != Attested::by_approving(text))
-                .then(|| former::with_hosts_staying_off(text, charter)))
-        };
-        let target = self.open(intent, one_vote(key, None), Some(&review), agenda).await?;
-        Ok(self.note_opened(target))
+        Box::pin(self.open_declaration(intent, saved, charter, agenda)).await
     }
 
     /// Returns the member that starts first, and the digest of its new data.
