@@ -113,15 +113,20 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
 }
 
 #[test]
-fn a_plan_that_was_read_from_its_file_takes_a_new_declaration() {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/shared-hosts/recovery.plan");
-    let mut plan = IncarnationPlan::read(&file).unwrap();
+fn a_plan_declares_the_member_on_the_surviving_host_and_no_other() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/shared-hosts");
     let ben = || Ok("example.org/prod/operator/ben".parse().unwrap());
     let mut choices = Declare::default();
+    let mut stored = IncarnationPlan::read(&fixtures.join("recovery.plan")).unwrap();
+    let refusal = incarnation::declare(&mut stored, &choices, "again", ben).unwrap_err();
+    assert!(refusal.message.contains("lacks the log"), "{refusal:?}");
+
+    let mut plan =
+        incarnation::plan(&[fixtures.join("survivor.collection")], "again", None).unwrap();
     incarnation::declare(&mut plan, &choices, "again", ben).unwrap();
     let review = plan.declarations()[0].review(plan.charter()).unwrap();
     assert_eq!((review.survivor.as_str(), review.approved_by.len()), ("n1", 0));
-    assert_eq!((plan.missing_signatures(), plan.needs_signature()), (0, true));
+    assert_eq!((plan.missing_signatures(), plan.needs_signature()), (2, true));
 
     choices.survivor = "n2".parse().ok();
     let refusal = incarnation::declare(&mut plan, &choices, "again", ben).unwrap_err();

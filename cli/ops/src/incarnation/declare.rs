@@ -45,11 +45,11 @@ pub struct Declare {
 
 /// Adds a declaration for each etcd cluster of which one member is left, with the overrides that it
 /// needs, and an abandon for each action that waits for a lost executor. `proposer` names the
-/// operator who will open them, and is called only if there is one. A plan that was read from its file
-/// lacks the kept log, and gets only the declarations.
+/// operator who will open them, and is called only if there is one.
 ///
 /// # Errors
-/// The choices fit no cluster, or a declaration is invalid or would be refused.
+/// The plan was read from its file, the choices fit no cluster, or a declaration is invalid or would be
+/// refused.
 pub fn declare(
     plan: &mut IncarnationPlan,
     choices: &Declare,
@@ -57,9 +57,10 @@ pub fn declare(
     proposer: impl FnOnce() -> Result<KeyName, Failure>,
 ) -> Result<(), Failure> {
     choices.params.iter().try_for_each(check_param)?;
-    let Some(kept) = plan.kept.clone() else {
-        return super::redeclare::declare(plan, choices, reason, proposer);
-    };
+    let kept = plan.kept.clone().ok_or_else(|| {
+        refused("a plan's file lacks the log that a declaration needs")
+            .help("repeat `quorate recover plan` with the collections, and that file as --out")
+    })?;
     let mut forecast = Forecast::new(plan, &kept.ledger)?;
     let waits = end_actions(&mut forecast, plan)?;
     let survivors = survivors::choose(plan, choices, (&kept.ledger, forecast.ledger()))?;

@@ -21,7 +21,6 @@ mod host;
 mod obstacles;
 mod plan;
 mod plan_file;
-mod redeclare;
 pub mod remote;
 mod report;
 mod roster;

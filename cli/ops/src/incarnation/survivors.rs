@@ -45,19 +45,6 @@ pub(super) fn choose(
     choices: &Declare,
     (kept, after): (&Ledger, &Ledger),
 ) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
-    let is_dead = |cluster: &ClusterId, member: &MemberId| {
-        after.tombstone(cluster, member).is_some() && !after.history().may_survive(cluster, member)
-    };
-    choose_by(plan, choices, |cluster| default(plan, cluster, (kept, after)), is_dead)
-}
-
-/// Like [`choose`], given each cluster's `default` survivor and the members that cannot be one.
-pub(super) fn choose_by(
-    plan: &IncarnationPlan,
-    choices: &Declare,
-    default: impl Fn(&ClusterId) -> Option<MemberId>,
-    is_dead: impl Fn(&ClusterId, &MemberId) -> bool,
-) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
     let charter = plan.charter();
     let clusters = charter.cluster.iter().map(|line| &line.name).filter(|cluster| {
         bundle::is_supported(charter, cluster)
@@ -67,10 +54,12 @@ pub(super) fn choose_by(
     for cluster in clusters {
         let survivor = match &choices.survivor {
             Some(member) => Some(member.clone()).filter(|it| charter.member(cluster, it).is_some()),
-            None => default(cluster),
+            None => default(plan, cluster, (kept, after)),
         };
         if let Some(member) = survivor {
-            check(plan, cluster, &member, is_dead(cluster, &member))?;
+            let is_dead = after.tombstone(cluster, &member).is_some()
+                && !after.history().may_survive(cluster, &member);
+            check(plan, cluster, &member, is_dead)?;
             found.push((cluster.clone(), member));
         }
     }

@@ -210,28 +210,6 @@ pub(crate) fn supported_systems() -> String {
     any_of(systems::profiles().filter(|system| system.declaration.is_some()))
 }
 
-/// Returns the only member of `cluster` that is left, if all others were on the `lost` hosts.
-///
-/// `kept` and `lost` are coordinator ids. A member on any other host may be running, and one that is
-/// `tombstoned` counts as neither left nor lost.
-pub(crate) fn sole_survivor(
-    charter: &Charter,
-    cluster: &ClusterId,
-    (kept, lost): (&[u64], &[u64]),
-    tombstoned: &BTreeSet<MemberId>,
-) -> Option<MemberId> {
-    let is_on = |hosts: &[u64], member: &MemberId| {
-        let mut agents = charter.agents(cluster).filter(|line| line.member == *member);
-        agents.any(|line| charter.host_of(line.key.name()).is_some_and(|id| hosts.contains(&id)))
-    };
-    let members = charter.members(cluster).map(|line| &line.member);
-    let (gone, left): (Vec<&MemberId>, Vec<&MemberId>) = members
-        .filter(|member| !tombstoned.contains(*member))
-        .partition(|member| is_on(lost, member));
-    let [survivor] = left[..] else { return None };
-    (!gone.is_empty() && is_on(kept, survivor)).then(|| survivor.clone())
-}
-
 impl Bundle {
     /// Builds the declaration under `charter`. Of `known`, each agent's newest genuine note counts.
     ///
@@ -308,11 +286,6 @@ impl Bundle {
         add_default_method(&mut draft, charter);
         let ballot = Ballot::new(open_draft(draft, charter, proposer)?);
         Ok(Self { ballot, known, overrides: Overrides::default(), is_left_behind })
-    }
-
-    /// Returns whether the cluster may have taken writes since the survivor was declared dead.
-    pub(crate) fn is_left_behind(&self) -> bool {
-        self.is_left_behind
     }
 
     /// Returns whether it attests that the host of `member` is powered off.

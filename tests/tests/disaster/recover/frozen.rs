@@ -149,15 +149,14 @@ fn a_member_that_has_moved_is_not_presumed_lost_with_its_former_host() {
 }
 
 #[test]
-fn a_plan_that_is_declared_again_from_its_file_keeps_the_former_hosts() {
-    let (mut plan, folder) = (plan_with_n3_moved(), tempfile::tempdir().unwrap());
+fn a_plan_that_is_declared_again_keeps_the_former_hosts() {
+    let mut plan = plan_with_n3_moved();
     let former = |plan: &IncarnationPlan| {
         Vec::from_iter(plan.declarations()[0].proposal().params("former").map(|it| it.to_string()))
     };
     declare(&mut plan, Some("n2"));
     assert_eq!(former(&plan).len(), 1);
-    plan.write(&folder.path().join("plan")).unwrap();
-    let mut again = IncarnationPlan::read(&folder.path().join("plan")).unwrap();
+    let mut again = plan.clone();
     declare(&mut again, Some("n2"));
     assert_ne!(again.declarations()[0].proposal().id(), plan.declarations()[0].proposal().id());
     assert_eq!(former(&again), former(&plan));
