@@ -172,7 +172,7 @@ impl Guide<'_> {
     ) -> Result<Turn, Failure> {
         let Outlook { state, agenda, renderer } = outlook;
         let choice = &Hosts::of(declare, state);
-        let Hosts { survivor, attested, running, .. } = choice;
+        let Hosts { survivor, running, .. } = choice;
         let is_named =
             self.args.powered_off.contains(survivor).then_some(("--powered-off", survivor));
         let is_staying = running.iter().find(|it| self.args.stays_off.contains(it));
