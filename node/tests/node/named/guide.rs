@@ -1,4 +1,4 @@
-//! The worked example of docs/how-to/write-an-adapter.md is the code that is tested here.
+//! The worked example of node/systems/README.md is the code that is tested here.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::web::{json, serve};
 use crate::common::action;
 use crate::common::adapter::{SOON, order, try_prepare};
 
-const GUIDE: &str = include_str!("../../../../docs/how-to/write-an-adapter.md");
+const GUIDE: &str = include_str!("../../../systems/README.md");
 
 #[test]
 fn the_guide_shows_the_code_that_is_tested() {
