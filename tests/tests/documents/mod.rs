@@ -55,6 +55,7 @@ fn pages() -> Vec<PathBuf> {
         "SECURITY",
         "bench/README",
         "bench/results",
+        "node/systems/README",
         "tests/README",
     ];
     let mut found = outside.map(|name| root().join(format!("{name}.md"))).to_vec();
@@ -141,13 +142,13 @@ fn the_index_links_every_page_once() {
 /// The tests above check that the files and tests that these pages name exist.
 #[test]
 fn every_shipped_playbook_is_listed_and_every_procedure_has_a_test() {
-    let page = manual::page("reference/procedures.md");
+    let page = manual::page("how-to/write-a-playbook.md");
     for entry in std::fs::read_dir(root().join("deploy/playbooks")).expect("the playbooks") {
         let path = entry.expect("an entry").path();
         let (text, file) = (read(&path), path.file_name().expect("a name").display());
         let id = text.lines().find_map(|line| line.strip_prefix("id = ")).expect("an id");
         let link = format!("[`{}`](../../deploy/playbooks/{file})", id.trim_matches('"'));
-        assert!(page.contains(&link), "procedures.md lacks {link}");
+        assert!(page.contains(&link), "write-a-playbook.md lacks {link}");
     }
     let tests = read(&root().join("tests/README.md"));
     let rows: Vec<&str> = tests.lines().filter(|line| line.starts_with("| [")).collect();

@@ -41,7 +41,7 @@ fn the_how_to_restarts_a_member_that_leaks_descriptors_and_closes_by_its_metrics
             command.replace(&format!("/{from}"), &format!("/{to}"))
         })
     };
-    let page = manual::commands(&manual::page("tutorials/metric-trigger.md"));
+    let page = manual::commands(&manual::page("how-to/write-a-playbook.md"));
     let link = format!("ln -s '{}' deploy", deploy().display());
     let commands = std::iter::once(link).chain(page.into_iter().map(with_free_ports));
     let output = manual::run(&Vec::from_iter(commands));

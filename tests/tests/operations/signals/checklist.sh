@@ -1,11 +1,11 @@
 # shellcheck shell=bash
-# All nine closing checks on etcd and Prometheus, with the commands of the reference.
+# All nine closing checks on etcd and Prometheus, with the commands of the manual.
 
 init_etcd --playbook "$SHIPPED"/s22-closing-checklist.toml
 prometheus="127.0.0.1:$((PORT + 19))"
 for n in 1 2 3; do
   printf '\n[prometheus]\nurl = "http://%s"\n' "$prometheus" >> "$(config $n)"
-  sed -n '/^\[measure\]/,/^integrity/p' docs/reference/signals.md |
+  sed -n '/^\[measure\]/,/^integrity/p' docs/how-to/write-a-playbook.md |
     sed "s/127.0.0.1:2379/$(address $n)/" >> "$(config $n)"
 done
 start_etcd
