@@ -281,6 +281,7 @@ mod tests {
     #[test]
     fn every_command_in_the_alert_runbook_parses() {
         let page = include_str!("../../../docs/reference/alerts.md");
+        let (_, runbook) = page.split_once("\n## Alerts\n").expect("the section");
         let commands = |text: &str| -> Vec<String> {
             let spans = text.split('`').skip(1).step_by(2).map(|code| code.replace('\n', " "));
             spans.filter(|code| code.starts_with("quorate ")).collect()
@@ -291,7 +292,7 @@ mod tests {
         assert!(!alerts.is_empty(), "rules.yml has no alert");
         for alert in alerts {
             let heading = format!("{alert}\n");
-            let entry = page.split("\n## ").find_map(|it| it.strip_prefix(heading.as_str()));
+            let entry = runbook.split("\n### ").find_map(|it| it.strip_prefix(heading.as_str()));
             let (meaning, advice) = entry.and_then(|it| it.split_once(". ")).expect(alert);
             assert!(!meaning.trim().is_empty(), "{alert} has no meaning");
             assert!(!commands(advice).is_empty(), "{alert} has no command");
@@ -300,7 +301,7 @@ mod tests {
             let error = Cli::try_parse_from(words(command)).err()?;
             Some(format!("{command}: {error}"))
         };
-        assert_eq!(commands(page).iter().filter_map(refused).collect::<Vec<_>>(), [""; 0]);
+        assert_eq!(commands(runbook).iter().filter_map(refused).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]

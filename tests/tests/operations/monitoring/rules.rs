@@ -15,8 +15,9 @@ fn alerts() -> Vec<(String, String)> {
 #[test]
 fn every_alert_has_a_complete_runbook_entry_and_every_entry_an_alert() {
     let page = read(&shipped("docs/reference/alerts.md"));
+    let (_, runbook) = page.split_once("\n## Alerts\n").expect("the section");
     let entries: Vec<_> =
-        page.split("\n## ").skip(1).filter_map(|it| it.split_once('\n')).collect();
+        runbook.split("\n### ").skip(1).filter_map(|it| it.split_once('\n')).collect();
     let alerts = alerts();
     assert!(alerts.len() >= 23);
     let names: Vec<&str> = alerts.iter().map(|(name, _)| name.as_str()).collect();
