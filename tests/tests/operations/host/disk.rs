@@ -227,7 +227,7 @@ fn the_how_to_cleans_a_disk_and_raises_a_limit() {
     let _volume = Mount::new(&["-t", "tmpfs", "-o", "size=520m", "tmpfs"], &logs);
     let old = write(&logs.join("redis.log.9"), 16, 30);
     assert_eq!(site.redis(1, &["config", "set", "maxmemory", "1"]), "OK");
-    site.follow("care-for-a-host");
+    site.follow("Care for a host");
     assert!(!old.exists() && site.accepts_writes(1));
 }
 

@@ -249,12 +249,14 @@ impl Site {
         self.guarded.deployment.agent_config(MEMBERS[at]).with_file_name("data")
     }
 
-    /// Runs the commands of a how-to, and returns the transcript.
-    fn follow(&self, page: &str) -> String {
+    /// Runs the commands of a section of the page on actions, and returns the transcript.
+    fn follow(&self, title: &str) -> String {
         let (dir, deploy) = (self.dir.path().display(), deploy());
         let setup =
             format!("export QUORATE_CONFIG={dir}/quorate/config.toml; ln -s {deploy:?} deploy");
-        let typed = manual::commands(&manual::page(&format!("how-to/{page}.md")));
+        let page = manual::page("reference/actions.md");
+        let section = page.split("\n### ").find(|section| section.starts_with(title)).expect(title);
+        let typed = manual::commands(section);
         manual::transcript(&manual::run(&[vec![setup], typed, vec!["true".to_owned()]].concat()))
     }
 }

@@ -188,7 +188,7 @@ fn an_agent_restarts_a_timer_that_died_with_it() {
 #[ignore = "needs redis-server and jq"]
 fn the_how_to_quiesces_halts_and_resumes() {
     let site = Site::new(&["s9"]);
-    site.follow("halt-or-quiesce");
+    site.follow("Halt, quiesce or throttle");
     assert_eq!(["1", "2", "3"].map(|number| site.operators().state(number)), ["EFFECTIVE"; 3]);
     wait_until("writes are accepted", WITHIN, || (0..3).all(|at| site.accepts_writes(at)));
 }

@@ -37,7 +37,7 @@ fn row<'a>(page: &'a str, kind: Kind) -> Vec<Vec<&'a str>> {
 
 #[test]
 fn every_kind_has_a_built_in_executor_or_a_tested_example() {
-    let (page, root) = (manual::page("reference/adapters.md"), deploy().join(".."));
+    let (page, root) = (manual::page("reference/actions.md"), deploy().join(".."));
     for kind in Kind::ALL.iter().copied() {
         // `exec`, `http` and `jsonrpc` accept any kind but declare none, so they do not count.
         let declared = carriers_of(kind).filter(|it| carrier_of(it, kind).is_some());
