@@ -202,7 +202,7 @@ mod tests {
         for (file, config) in [
             (include_str!("../../../deploy/systemd/quorate-agent.service"), AGENT_CONFIG),
             (include_str!("../../../deploy/systemd/member-gate.conf"), AGENT_CONFIG),
-            (include_str!("../../../docs/how-to/gate-a-start.md"), AGENT_CONFIG),
+            (include_str!("../../../docs/how-to/arm-a-cluster.md"), AGENT_CONFIG),
             (include_str!("../../../docs/how-to/declare-a-cluster-dead.md"), AGENT_CONFIG),
             (
                 include_str!("../../../deploy/systemd/quorate-coordinator.service"),

@@ -9,7 +9,8 @@ use crate::signals::{OPTIONS, run};
 #[test]
 #[ignore = "needs etcd, curl and jq; about two minutes"]
 fn the_how_to_passes_and_overdue_stale_and_damaged_backups_fail() {
-    let page = manual::commands(&manual::page("how-to/run-a-drill.md"));
+    let page = manual::page("how-to/check-readiness.md");
+    let page = manual::commands(page.split_once("\n## Run a drill\n").expect("the section").1);
     let settings = format!("{OPTIONS} PAGE=({})", quorate_attest::shell::command(page));
     let scripts = ["operations/signals/drill-start", "operations/signals/drill-faults"];
     manual::run_script(&scripts, &settings, "10m");

@@ -8,9 +8,10 @@ mod rehearsals;
 use quorate_tests::manual::assert_has;
 use quorate_tests::{manual, ports};
 
-/// Runs the commands of a how-to on the etcd deployment that `init` writes, and returns the
-/// transcript. `start` runs after the coordinators have started, and `end` after the page.
-fn follow(page: &str, start: &str, end: &str) -> String {
+/// Runs the commands of a how-to, up to the heading `until`, on the etcd deployment that `init`
+/// writes, and returns the transcript. `start` runs after the coordinators have started, and `end`
+/// after the page.
+fn follow(page: &str, until: &str, start: &str, end: &str) -> String {
     let (port, first) = (ports::block(9), ports::block(6));
     let members = [0, 1, 2].map(|at| format!("n{}=127.0.0.1:{}", at + 1, first + 2 * at)).join(",");
     let setup = format!(
@@ -24,7 +25,8 @@ fn follow(page: &str, start: &str, end: &str) -> String {
          {start}"
     );
     let stop = "kill $(jobs -p) $(cut -d ' ' -f 1 prod/agent-*/data/member.pid 2> /dev/null)";
-    let typed = manual::commands(&manual::page(&format!("how-to/{page}.md")));
+    let page = manual::page(&format!("how-to/{page}.md"));
+    let typed = manual::commands(page.split_once(&format!("\n## {until}\n")).expect(until).0);
     let commands = [vec![setup], typed, vec![end.to_owned(), stop.to_owned()]].concat();
     manual::transcript(&manual::run(&commands))
 }
@@ -33,6 +35,7 @@ fn follow(page: &str, start: &str, end: &str) -> String {
 fn the_how_to_changes_the_charter_twice() {
     let said = follow(
         "change-the-charter",
+        "Rotate a key",
         "",
         "quorate charter show --settings -o jsonl; quorate charter show",
     );
@@ -64,7 +67,7 @@ fn the_how_to_reports_a_new_deployment_as_ready() {
     let on_host = "env -u QUORATE_CONFIG XDG_CONFIG_HOME=$PWD quorate doctor \
         --agent-config prod/agent-n2/agent.toml -o jsonl; cat readiness.json";
     assert_has(
-        &follow("check-readiness", start, on_host),
+        &follow("check-readiness", "Rehearse a recovery", start, on_host),
         &[
             "Recovery not tried (failed 0, not checked 0, ",
             "Ready to recover (failed 0, not checked 0, ",

@@ -6,9 +6,9 @@ start_etcd
 eventually says 'NOT TRIED declare-dead:agent/n1 .*sudo quorate drill recovery.*Recovery not tried' quorate doctor
 member=$(pid_of 1)
 for n in 1 2 3; do
-    follow rehearse-a-recovery 'Run it' "s|^sudo (.*)|\1 --config $(config "$n")|" | tee "rehearsed$n"
+    follow check-readiness 'Rehearse a recovery' "s|^sudo (.*)|\1 --config $(config "$n")|" | tee "rehearsed$n"
 done
-grep -xF "$(< rehearsed1)" docs/how-to/rehearse-a-recovery.md
+grep -xF "$(< rehearsed1)" docs/how-to/check-readiness.md
 eventually says 'Ready to recover' quorate doctor --ignore member-backups
 [ "$(pid_of 1)" = "$member" ]
 [ "$(etcd_at 1 member list | wc -l)" = 3 ]

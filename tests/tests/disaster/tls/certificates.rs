@@ -27,7 +27,7 @@ use super::{
     WITHIN, assert_refused, follow, home, reload, renewal, restart, restart_member, section, shell,
 };
 
-const RENEW: &str = "renew-certificates";
+const RENEW: &str = "change-the-charter";
 const DAYS_366: u64 = 366 * 86_400;
 
 /// Two operators who decide one action after another, each time over new connections. A decision

@@ -20,7 +20,7 @@ use quorate_tests::{binary, wait};
 
 use super::{WITHIN, assert_refused, follow, home, restart_member, section, shell};
 
-const PAGE: &str = "rotate-a-key";
+const PAGE: &str = "change-the-charter";
 
 /// Starts an agent that refuses every signature for which it would have to ask.
 async fn ssh_agent(deployment: &Deployment) -> Process {

@@ -20,7 +20,8 @@ const WITHIN: Duration = Duration::from_secs(120);
 /// Returns the commands of one section of a how-to, with this deployment's names and port.
 fn section(deployment: &Deployment, page: &str, title: &str) -> Vec<String> {
     let page = manual::page(&format!("how-to/{page}.md"));
-    let text = page.split("\n## ").find(|text| text.starts_with(title)).expect(title);
+    let mut sections = page.split("\n##").map(|text| text.trim_start_matches(['#', ' ']));
+    let text = sections.find(|text| text.starts_with(title)).expect(title);
     let mut text = text
         .replace("example.org/prod", deployment.network.as_str())
         .replace("127.0.0.1:7700", &deployment.coordinators[&1].endpoint.address)

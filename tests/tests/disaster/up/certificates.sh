@@ -18,7 +18,7 @@ for host in n1 n2; do gives '.warnings[] | test("quorate apply")' up "$host"; do
 apply ben
 gives '.certificates | length == 3' apply ana --dry-run
 gives '.changed | not' up n1
-follow renew-certificates Renew 's/^quorate apply/gives .changed apply ana/' \
+follow change-the-charter 'Renew certificates' 's/^quorate apply/gives .changed apply ana/' \
     "s/^sudo quorate up/gives '.changes[1] == \"reload the coordinator\"' up n1/"
 gives '.changed | not' apply ana
 gives .changed up n2 --dry-run
