@@ -148,7 +148,7 @@ async fn note_watched(session: &Session, env: &Env) {
     for line in charter.cluster.iter().filter(|line| charter.is_watched(&line.name)) {
         let cluster = &line.name;
         env.printer.explain(format!(
-            "Cluster {cluster} is only watched, so nothing is repaired; see `quorate system arm`."
+            "Cluster {cluster} is only watched, so nothing is repaired; see `armed` in quorate.toml."
         ));
         for (fact, remedy) in ungated_hosts(&charter, cluster) {
             env.printer.explain(format!("In {cluster}, {fact}; {remedy}."));

@@ -105,13 +105,18 @@ impl Rehearsal<'_> {
             return Some(HostCheck::not_tried(
                 "gate",
                 why,
-                format!("run `sudo {arm}` on that host"),
+                format!(
+                    "set armed = true in quorate.toml, and run `sudo quorate up` on that host; \
+                     without that file, run `sudo {arm}`"
+                ),
             ));
         }
         self.charter.is_watched(self.site.cluster).then(|| {
             let fact =
                 "this host is armed, but the cluster is only watched, so it has no automation";
-            HostCheck::warning("charter", fact, "arm every host, and then run `quorate system arm`")
+            let fix = "arm every host, and then run `quorate apply`, or `quorate system arm` if you have \
+                       no quorate.toml";
+            HostCheck::warning("charter", fact, fix)
         })
     }
 

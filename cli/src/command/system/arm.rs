@@ -169,7 +169,8 @@ fn change_host(path: &Path, asked: Change, env: &Env) -> CommandResult {
     env.printer.print(&ModeView { cluster, member, armed })?;
     if armed && gate.newest_charter().is_watched(&config.cluster) {
         env.printer.explain(
-            "Once every host is armed, operators run `quorate system arm --key FILE --key FILE`.",
+            "Once every host is armed, operators run `quorate apply`, with armed = true in quorate.toml. \
+             Without that file, they run `quorate system arm --key FILE --key FILE`.",
         );
     }
     Ok(Exit::Ok)

@@ -236,7 +236,10 @@ impl Host<'_> {
         }
         if !coordinators.becomes_watched().await? {
             return Err(refused(format!("{cluster} is armed, and relies on the gate of {member}"))
-                .help("operators first run `quorate system disarm --key FILE --key FILE`"));
+                .help(
+                    "operators first run `quorate apply` with armed = false in quorate.toml, or \
+                     without that file `quorate system disarm --key FILE --key FILE`",
+                ));
         }
         coordinators.announce(HostMode::Arming).await?;
         if is_retired {
