@@ -20,7 +20,7 @@
 //! * [`parties`]: organisations that do not trust each other, of which f use all their keys freely.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
-//! `docs/explanation/model.md` lists what it omits.
+//! `tests/model/README.md` lists what it omits.
 
 pub mod adoption;
 pub mod commit;

@@ -42,7 +42,7 @@ struct Options {
     mutants: bool,
     /// Run this scene instead of the simulation
     #[arg(long, conflicts_with_all = ["seeds", "minutes", "mutants"], value_name = "NAME")]
-    #[arg(value_parser = |name: &str| Scene::named(name).ok_or("see docs/reference/mutants.md"))]
+    #[arg(value_parser = |name: &str| Scene::named(name).ok_or("see tests/mutants.md"))]
     scene: Option<Scene>,
     /// With --minutes: continue until N hours are simulated or a guarantee is violated
     #[arg(long, value_name = "N")]
@@ -140,9 +140,7 @@ impl Options {
 fn reproduce(seed: u64, options: &Options) -> ExitCode {
     if let Ok(name) = std::env::var(MUTANT) {
         if !ALL.iter().any(|mutant| mutant.name == name) {
-            eprintln!(
-                "{MUTANT}: there is no mutant {name:?}; docs/reference/mutants.md lists them"
-            );
+            eprintln!("{MUTANT}: there is no mutant {name:?}; tests/mutants.md lists them");
             return ExitCode::from(2);
         }
         if !quorate_attest::mutant::AVAILABLE {

@@ -127,7 +127,7 @@ fn no_release_holds_a_mutant() {
 
 #[test]
 fn the_mutants_page_matches_the_list_of_mutants() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/mutants.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/mutants.md");
     let bug = |mutant: &Mutant| {
         let Mutant { name, breaks, bug, .. } = mutant;
         format!("| **{breaks}** | `{name}` | {bug} | {} |\n", mutant.hunted_by())
