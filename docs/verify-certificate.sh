@@ -8,7 +8,7 @@
 #                                              quorate charter show --epoch 1 --note > charter.leaf
 #
 # Exit codes: 0 every check passed, 2 usage, 3 a check failed (standard error names it).
-# docs/verify-by-hand.md explains each step, and lists what a shell cannot check.
+# docs/reference/formats.md explains each step, and lists what a shell cannot check.
 set -euo pipefail
 export LC_ALL=C # bytes, not letters: names sort and compare as bytes
 

@@ -117,9 +117,9 @@ fn without_two_files_it_prints_its_usage() {
 #[test]
 fn every_step_of_the_document_can_be_pasted() {
     let document =
-        std::fs::read_to_string(root().join("docs/verify-by-hand.md")).expect("it is there");
-    let (_, steps) = document.split_once("## Step by step").expect("the chapter");
-    let (steps, _) = steps.split_once("## What a shell does not check").expect("the next chapter");
+        std::fs::read_to_string(root().join("docs/reference/formats.md")).expect("it is there");
+    let (_, steps) = document.split_once("### Step by step").expect("the chapter");
+    let (steps, _) = steps.split_once("### What a shell does not check").expect("the next chapter");
     let commands: Vec<&str> = steps.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     assert!(commands.len() > 15, "only {} commands", commands.len());
     let directory = tempfile::tempdir().expect("a directory");

@@ -55,8 +55,15 @@ fn pages() -> Vec<PathBuf> {
         "SECURITY",
         "bench/README",
         "bench/results",
+        "cli/ops/state-files",
+        "coordinator/design",
+        "coordinator/core/rules",
+        "coordinator/store/design",
+        "node/state-files",
         "node/systems/README",
         "tests/README",
+        "tests/model/README",
+        "tests/mutants",
     ];
     let mut found = outside.map(|name| root().join(format!("{name}.md"))).to_vec();
     collect(&root().join("docs"), &mut found);
