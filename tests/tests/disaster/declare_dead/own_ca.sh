@@ -5,7 +5,15 @@
 found "$SHORT"
 mkdir vault
 mv prod/ca.key prod/ca.pem vault
+# In its place, 0.1.3 gave each operator a record of the cluster. Only that has the members' addresses.
 rm prod/operators/*/quorate.toml
+tee prod/operators/{ana,ben}/cluster-kv.toml << END
+format = "quorate-cluster/v3"
+cluster = "kv"
+adapter = "etcd"
+members = ["n1=$(address 1)", "n2=$(address 2)", "n3=$(address 3)"]
+agents = { n1 = "$(at 6)", n2 = "$(at 7)", n3 = "$(at 8)" }
+END
 separate_machines ana ben
 sleep 5
 lose_and_recover

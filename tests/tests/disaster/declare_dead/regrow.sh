@@ -66,9 +66,9 @@ for n in 1 4 5; do holds_all "$n"; done
 [ "$(etcd_at 1 member list | grep -c ', started,.*false$')" = 3 ]
 eventually has_two_followers
 audit
-# Neither rejoin has waited for a veto by chen.
+# Neither rejoin has waited for a veto by chen. Ana proposes them, as the first signer by name.
 if grep 'waiting: .*veto' ana.log ben.log; then exit 1; fi
-[ "$(grep -c '^params .*accept-loss 0; contents empty' ben.log)" = 2 ]
+[ "$(grep -c '^params .*accept-loss 0; contents empty' ana.log)" = 2 ]
 cat new2/*.pid > pids
 up_on new2 n2 -o json | jq -e '.changed == false'
 cat new2/*.pid | cmp - pids
