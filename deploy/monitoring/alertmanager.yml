@@ -1,4 +1,4 @@
-# Alertmanager for Quorate; see docs/how-to/monitor.md. Paths are relative to this file.
+# Alertmanager for Quorate; see docs/how-to/get-notified.md. Paths are relative to this file.
 # Copy reader/ca.pem and the coordinators' shared alertmanager.token beside it. If each has its own token,
 # give each URL its own http_config.
 route:

@@ -1,4 +1,4 @@
-# Prometheus for Quorate; see docs/how-to/monitor.md. Paths are relative to this file.
+# Prometheus for Quorate; see docs/how-to/get-notified.md. Paths are relative to this file.
 # Copy the folder reader/ that `quorate init` wrote beside it, and edit the three lists of targets.
 global:
   scrape_interval: 10s

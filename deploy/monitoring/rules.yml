@@ -1,4 +1,4 @@
-# Alert rules for Quorate. See docs/how-to/monitor.md; test with `promtool test rules rules.test.yml`.
+# Alert rules for Quorate. See docs/how-to/get-notified.md; test with `promtool test rules rules.test.yml`.
 # Values of the replicated state are aggregated, so that one event is one alert.
 # A range is at least 4m. Prometheus 3 leaves out its left end, and scrapes once a minute by default.
 groups:
