@@ -8,6 +8,7 @@ import asyncio
 import os
 import signal
 from pathlib import Path
+from typing import NoReturn
 
 import bus
 from processes import kill, reap, spawn, succeeds, until
@@ -46,7 +47,10 @@ async def act(verb: str, name: str, options: argparse.Namespace) -> str:
                 raise Refused(it.state)
             return "" if options.quiet else "active\n"
         case "show":
-            value = bus.properties(it)[options.property][1]
+            if options.property == "NeedDaemonReload":
+                value: object = "no" if it.unit == Unit.load(name) else "yes"
+            else:
+                value = bus.properties(it)[options.property][1]
             label = "" if options.value else f"{options.property}="
             return f"{label}{' '.join(map(str, value)) if isinstance(value, list) else value}\n"
         case _:
@@ -75,11 +79,13 @@ async def serve_systemctl(reader: asyncio.StreamReader, writer: asyncio.StreamWr
         reply = "+" + await systemctl((await reader.read()).decode().splitlines())
     except (Refused, Ended) as refused:
         reply = f"-{refused}"
+    except Exception as error:  # noqa: BLE001 (The server would drop the error, and the caller would wait for ever.)
+        halt(asyncio.get_running_loop(), {"exception": error})
     writer.write(reply.encode())
     writer.close()
 
 
-def halt(loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> None:
+def halt(loop: asyncio.AbstractEventLoop, context: dict[str, object]) -> NoReturn:
     """Takes the host down, so that no error of the fake goes unnoticed."""
     loop.default_exception_handler(context)
     os._exit(1)
