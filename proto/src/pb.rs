@@ -5,8 +5,7 @@
 //! bytes as base64, times as RFC 3339. Fields without presence are always written, so that a script
 //! never meets a missing counter or list.
 
-/// The public API.
-#[allow(
+#![allow(
     clippy::all,
     clippy::allow_attributes_without_reason,
     clippy::too_many_lines,
@@ -15,6 +14,8 @@
     unreachable_pub,
     reason = "generated"
 )]
+
+/// The public API.
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/quorate.v1.rs"));
     include!(concat!(env!("OUT_DIR"), "/quorate.v1.serde.rs"));
@@ -23,15 +24,6 @@ pub mod v1 {
 /// The internal API between coordinators.
 pub mod raft {
     /// Raft messages and the exchange of cosignatures.
-    #[allow(
-        clippy::all,
-        clippy::allow_attributes_without_reason,
-        clippy::too_many_lines,
-        clippy::wildcard_enum_match_arm,
-        missing_docs,
-        unreachable_pub,
-        reason = "generated"
-    )]
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/quorate.raft.v1.rs"));
     }

@@ -22,65 +22,34 @@ use quorate_attest::number::Incarnation;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 use quorate_attest::watch::HostMode;
+use quorate_attest::words;
 
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
 
-/// A member's state as one agent reports it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Seen {
-    /// It answered and works.
-    Up,
-    /// Its process is gone.
-    Down,
-    /// It did not answer.
-    Unreachable,
-}
-
-impl Seen {
-    fn read(word: &str) -> Option<Self> {
-        match word {
-            "up" => Some(Self::Up),
-            "down" => Some(Self::Down),
-            "unreachable" => Some(Self::Unreachable),
-            _ => None,
-        }
-    }
-
-    /// Returns the state as written in a fact.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Up => "up",
-            Self::Down => "down",
-            Self::Unreachable => "unreachable",
-        }
+words! {
+    /// A member's state as one agent reports it.
+    pub enum Seen {
+        /// It answered and works.
+        Up => "up",
+        /// Its process is gone.
+        Down => "down",
+        /// It did not answer.
+        Unreachable => "unreachable",
     }
 }
 
-/// A member's health, derived from all fresh facts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Health {
-    /// Its own agent says `up`; or more than half of all the others do.
-    Healthy,
-    /// Its own agent says `down`.
-    Down,
-    /// No agent saw it alive, and at least one got no answer.
-    Unreachable,
-    /// No fresh fact, or too few that agree.
-    Unknown,
-}
-
-impl Health {
-    /// Returns the name shown in refusals.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Healthy => "healthy",
-            Self::Down => "down",
-            Self::Unreachable => "unreachable",
-            Self::Unknown => "unknown",
-        }
+words! {
+    /// A member's health, derived from all fresh facts.
+    pub enum Health {
+        /// Its own agent says `up`; or more than half of all the others do.
+        Healthy => "healthy",
+        /// Its own agent says `down`.
+        Down => "down",
+        /// No agent saw it alive, and at least one got no answer.
+        Unreachable => "unreachable",
+        /// No fresh fact, or too few that agree.
+        Unknown => "unknown",
     }
 }
 
@@ -355,14 +324,14 @@ fn member_fact(fact: &Fact) -> Option<(MemberId, Seen)> {
         return None;
     }
     let member = fact.value.as_str().parse().ok()?;
-    Some((member, Seen::read(fact.extra.as_ref()?.as_str())?))
+    Some((member, fact.extra.as_ref()?.as_str().parse().ok()?))
 }
 
 /// Returns a member's state in one observation.
 #[must_use]
 pub fn seen(observe: &Observe, member: &MemberId) -> Option<Seen> {
     about(observe, FactKind::Member, member)
-        .find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
+        .find_map(|fact| fact.extra.as_ref()?.as_str().parse::<Seen>().ok())
 }
 
 /// Returns the facts with this key about a member.

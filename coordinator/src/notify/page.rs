@@ -102,7 +102,7 @@ impl Pager<'_> {
         let [verdict, state, cause, missing, member_causes, next] =
             ["verdict", "state", "cause", "missing-members", MEMBER_CAUSES, "next"]
                 .map(|key| detail(last, key).to_owned());
-        let (command, step) = (last.command.clone(), FirstStep::parse(detail(last, "step")));
+        let (command, step) = (last.command.clone(), detail(last, "step").parse().ok());
         Facts { verdict, state, cause, missing, member_causes, command, step, next }
     }
 

@@ -140,53 +140,35 @@ impl Statement for Claim {
 
 borsh_as_text!(Claim);
 
-/// The result that execution returned. Adapters do not rely on it: see [`Effect`].
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "the words of the grammar")]
-pub enum Answer {
-    Applied,
-    AlreadyApplied,
-    RefusedStaleFence,
-    RefusedPrecondition,
-    Failed,
-    Unknown,
+words! {
+    /// The result that execution returned. Adapters do not rely on it: see [`Effect`].
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "the words of the grammar")]
+    pub enum Answer {
+        Applied => "applied",
+        AlreadyApplied => "already-applied",
+        RefusedStaleFence => "refused-stale-fence",
+        RefusedPrecondition => "refused-precondition",
+        Failed => "failed",
+        Unknown => "unknown",
+    }
 }
 
-words!(Answer {
-    Applied => "applied",
-    AlreadyApplied => "already-applied",
-    RefusedStaleFence => "refused-stale-fence",
-    RefusedPrecondition => "refused-precondition",
-    Failed => "failed",
-    Unknown => "unknown",
-});
-
-/// The effect that the agent measured, compared with the witness taken before the action.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "the words of the grammar")]
-pub enum Effect {
-    Effective,
-    Ineffective,
-    Harmful,
-    Inconclusive,
-    None,
-    /// Only the answer is known: a `run` has no `verify`, or a ban's member was not seen to use its list (rules
-    /// version 5).
-    Unmeasured,
+words! {
+    /// The effect that the agent measured, compared with the witness taken before the action.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "the words of the grammar")]
+    pub enum Effect {
+        Effective => "effective",
+        Ineffective => "ineffective",
+        Harmful => "harmful",
+        Inconclusive => "inconclusive",
+        None => "none",
+        /// Only the answer is known: a `run` has no `verify`, or a ban's member was not seen to use
+        /// its list (rules version 5).
+        Unmeasured => "unmeasured",
+    }
 }
-
-words!(Effect {
-    Effective => "effective",
-    Ineffective => "ineffective",
-    Harmful => "harmful",
-    Inconclusive => "inconclusive",
-    None => "none",
-    Unmeasured => "unmeasured",
-});
 
 /// The finality of a report: whether its executor has more to do (R10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

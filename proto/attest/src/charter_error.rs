@@ -9,7 +9,7 @@ use crate::key::KeyType;
 use crate::remediation::{Class, Kind};
 use crate::scope::Scope;
 use crate::version::Version;
-use crate::word::words;
+use crate::words;
 
 /// Longest charter of version 1 in bytes. [`Limit::Bytes`] gives it for every version.
 pub const CHARTER_BYTES_MAX: usize = 40_000;
@@ -106,31 +106,23 @@ pub enum CharterError {
     Limit(Excess),
 }
 
-/// A limit on the size of a charter. Refusals and alarms use its name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Limit {
-    /// Members of one cluster. A member has at most one agent.
-    MembersPerCluster,
-    /// Members of all clusters together.
-    Members,
-    /// Clusters.
-    Clusters,
-    /// Operators.
-    Operators,
-    /// `rule` lines.
-    Rules,
-    /// Bytes of the text, without signatures.
-    Bytes,
+words! {
+    /// A limit on the size of a charter. Refusals and alarms use its name.
+    pub enum Limit {
+        /// Members of one cluster. A member has at most one agent.
+        MembersPerCluster => "members-per-cluster",
+        /// Members of all clusters together.
+        Members => "members-per-charter",
+        /// Clusters.
+        Clusters => "clusters-per-charter",
+        /// Operators.
+        Operators => "operators-per-charter",
+        /// `rule` lines.
+        Rules => "rules-per-charter",
+        /// Bytes of the text, without signatures.
+        Bytes => "charter-bytes",
+    }
 }
-
-words!(Limit {
-    MembersPerCluster => "members-per-cluster",
-    Members => "members-per-charter",
-    Clusters => "clusters-per-charter",
-    Operators => "operators-per-charter",
-    Rules => "rules-per-charter",
-    Bytes => "charter-bytes",
-});
 
 impl Limit {
     /// Returns the largest supported value, or `None` where only the charter's bytes bound it.

@@ -23,18 +23,17 @@ pub const SIGN_OFF: &str = wording::SIGN_OFF;
 /// The number of observers whose reports stand in for that of the member's own agent.
 const OBSERVERS: usize = 2;
 
-/// The result of a check, by one agent or by all.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CheckResult {
-    /// The measurements confirm it.
-    Passed,
-    /// They contradict it, or there are too few.
-    Failed,
-    /// It was not measured.
-    Unknown,
+words! {
+    /// The result of a check, by one agent or by all.
+    pub enum CheckResult {
+        /// The measurements confirm it.
+        Passed => "passed",
+        /// They contradict it, or there are too few.
+        Failed => "failed",
+        /// It was not measured.
+        Unknown => "unknown",
+    }
 }
-
-words!(CheckResult { Passed => "passed", Failed => "failed", Unknown => "unknown" });
 
 /// A check's result with its grounds.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -18,20 +18,18 @@ use crate::number::Epoch;
 use crate::text::{Statement, TextError, words};
 use crate::vote::Vote;
 
-/// The kind of statement that was signed twice.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-pub enum EvidenceKind {
-    /// Two votes of one validator on one proposal.
-    Vote,
-    /// Two terminal reports of one agent on one decision.
-    Report,
-    /// Two inconsistent heads of one coordinator.
-    Head,
+words! {
+    /// The kind of statement that was signed twice.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    pub enum EvidenceKind {
+        /// Two votes of one validator on one proposal.
+        Vote => "vote",
+        /// Two terminal reports of one agent on one decision.
+        Report => "report",
+        /// Two inconsistent heads of one coordinator.
+        Head => "head",
+    }
 }
-
-words!(EvidenceKind { Vote => "vote", Report => "report", Head => "head" });
 
 /// `quorate-evidence/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,18 +5,17 @@ use crate::id::{KeyName, Nonce, Origin};
 use crate::mutant;
 use crate::signed::{LinesRefused, Signatures, Signed};
 use crate::text::{Statement, TextError, TextReader, TextWriter};
-use crate::word::words;
+use crate::words;
 
-/// The action that an order demands of a host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HostAction {
-    /// Suspend itself, and write its collection.
-    Suspend,
-    /// End the suspension without an incarnation.
-    Abort,
+words! {
+    /// The action that an order demands of a host.
+    pub enum HostAction {
+        /// Suspend itself, and write its collection.
+        Suspend => "suspend",
+        /// End the suspension without an incarnation.
+        Abort => "abort",
+    }
 }
-
-words!(HostAction { Suspend => "suspend", Abort => "abort" });
 
 /// `quorate-host-order/v1`. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]

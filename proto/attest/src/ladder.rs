@@ -11,7 +11,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use thiserror::Error;
 
 use self::terms::Terms;
-use crate::id::{Digest, ParamKey, PlaybookId, Word};
+use crate::id::{Digest, PlaybookId, Word};
 use crate::log_time::Span;
 use crate::proposal::{Param, Proposal};
 use crate::text::{decimal, words};
@@ -46,35 +46,33 @@ pub const ATTEMPTS_MAX: u32 = 10;
 /// Most steps of one playbook.
 pub const STEPS_MAX: u32 = 16;
 
-/// The severity of an incident.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-pub enum Severity {
-    /// An outage, or data at risk.
-    P1,
-    /// Degraded service, or consensus at risk.
-    P2,
-    /// Slow.
-    P3,
-    /// Minor.
-    P4,
+words! {
+    /// The severity of an incident.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    pub enum Severity {
+        /// An outage, or data at risk.
+        P1 => "p1",
+        /// Degraded service, or consensus at risk.
+        P2 => "p2",
+        /// Slow.
+        P3 => "p3",
+        /// Minor.
+        P4 => "p4",
+    }
 }
 
-words!(Severity { P1 => "p1", P2 => "p2", P3 => "p3", P4 => "p4" });
-
-/// The next step after a failed attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum OnFailure {
-    /// The same step once more.
-    Retry,
-    /// The first attempt of a later step.
-    Next,
-    /// Automation stops and escalates to operators, once.
-    Escalate,
+words! {
+    /// The next step after a failed attempt.
+    #[derive(BorshSerialize, BorshDeserialize)]
+    pub enum OnFailure {
+        /// The same step once more.
+        Retry => "retry",
+        /// The first attempt of a later step.
+        Next => "next",
+        /// Automation stops and escalates to operators, once.
+        Escalate => "escalate",
+    }
 }
-
-words!(OnFailure { Retry => "retry", Next => "next", Escalate => "escalate" });
 
 /// A recovery time objective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -191,14 +189,17 @@ impl Rung {
             (FAILURE_PARAM, then, severity),
         ];
         lines.extend(self.rto.map(|rto| (RTO_PARAM, ms(rto.target), ms(rto.max))));
-        lines.into_iter().filter_map(|(key, value, extra)| param(key, &value, &extra)).collect()
+        lines
+            .into_iter()
+            .filter_map(|(key, value, extra)| param(key, &value, Some(&extra)))
+            .collect()
     }
 }
 
 /// Builds a parameter. The values above are all valid words, so it never returns `None`.
-fn param(key: &str, value: &str, extra: &str) -> Option<Param> {
-    let key = key.parse::<ParamKey>().ok()?;
-    Some(Param { key, value: value.parse().ok()?, extra: Some(extra.parse().ok()?) })
+fn param(key: &str, value: &str, extra: Option<&str>) -> Option<Param> {
+    let extra = extra.map(str::parse).transpose().ok()?;
+    Some(Param { key: key.parse().ok()?, value: value.parse().ok()?, extra })
 }
 
 fn pair<'p>(

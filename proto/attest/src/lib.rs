@@ -99,3 +99,4 @@ pub mod wording;
 
 pub use encoding::{hex, unhex};
 pub use ladder::terms;
+pub use word::UnknownWord;

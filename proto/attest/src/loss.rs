@@ -74,7 +74,7 @@ impl FromStr for Loss {
         let known = decimal(digits).or_else(|| digits.parse().ok().filter(|n| *n > u64::MAX / 2));
         known
             .map(|known| Self { known, has_unknown: number.is_some() })
-            .ok_or_else(|| UnknownWord { kind: "loss", word: word.chars().take(64).collect() })
+            .ok_or_else(|| UnknownWord::new("loss", word))
     }
 }
 

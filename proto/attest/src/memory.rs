@@ -15,50 +15,38 @@ use crate::id::{ClusterId, MemberId};
 use crate::mutant;
 use crate::text::{decimal, words};
 
-/// The kind of a register.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Topic {
-    /// The charter's line for an operator's key.
-    Operator,
-    /// The charter's line for a cluster.
-    Cluster,
-    /// The charter's line for a member.
-    Member,
-    /// The charter's line for an agent's key.
-    Agent,
-    /// A `rule` line that belongs to a member or a key, such as an address.
-    Rule,
-    /// A member's tombstone, `dead NUMBER`, or its readmission, `readmitted TOKEN HOST DIRECTORY`.
-    Life,
-    /// A cluster's survivor: `MEMBER TOKEN named` or `MEMBER TOKEN runs`.
-    Survivor,
-    /// A member's isolation: `closed NUMBER`.
-    Gate,
-    /// A promotion during a member's isolation: `replaced` or `missed`.
-    Promotion,
-    /// A data directory's tombstone: `dead NUMBER`.
-    Disk,
-    /// A member's absence from its cluster: `[returning] [revived TOKEN] [disk DIGEST]… [readmitted
-    /// TOKEN HOST DIRECTORY]`. The last two are what its tombstone replaced.
-    Absence,
-    /// A target's newest ban or unban: `ban EXPIRY …` or `unban EXPIRY …`.
-    Ban,
+words! {
+    /// The kind of a register.
+    #[derive(PartialOrd, Ord)]
+    pub enum Topic {
+        /// The charter's line for an operator's key.
+        Operator => "operator",
+        /// The charter's line for a cluster.
+        Cluster => "cluster",
+        /// The charter's line for a member.
+        Member => "member",
+        /// The charter's line for an agent's key.
+        Agent => "agent",
+        /// A `rule` line that belongs to a member or a key, such as an address.
+        Rule => "rule",
+        /// A member's tombstone, `dead NUMBER`, or its readmission, `readmitted TOKEN HOST
+        /// DIRECTORY`.
+        Life => "life",
+        /// A cluster's survivor: `MEMBER TOKEN named` or `MEMBER TOKEN runs`.
+        Survivor => "survivor",
+        /// A member's isolation: `closed NUMBER`.
+        Gate => "gate",
+        /// A promotion during a member's isolation: `replaced` or `missed`.
+        Promotion => "promotion",
+        /// A data directory's tombstone: `dead NUMBER`.
+        Disk => "disk",
+        /// A member's absence from its cluster: `[returning] [revived TOKEN] [disk DIGEST]…
+        /// [readmitted TOKEN HOST DIRECTORY]`. The last two are what its tombstone replaced.
+        Absence => "absence",
+        /// A target's newest ban or unban: `ban EXPIRY …` or `unban EXPIRY …`.
+        Ban => "ban",
+    }
 }
-
-words!(Topic {
-    Operator => "operator",
-    Cluster => "cluster",
-    Member => "member",
-    Agent => "agent",
-    Rule => "rule",
-    Life => "life",
-    Survivor => "survivor",
-    Gate => "gate",
-    Promotion => "promotion",
-    Disk => "disk",
-    Absence => "absence",
-    Ban => "ban",
-});
 
 impl Topic {
     /// Returns whether amendments change it, rather than decisions.

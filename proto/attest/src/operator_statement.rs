@@ -102,24 +102,17 @@ impl Statement for Override {
 
 borsh_as_text!(Override);
 
-/// An action that a single operator may take.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "the words of the grammar")]
-pub enum ActKind {
-    Ack,
-    Close,
-    ResetBreaker,
-    Enrol,
+words! {
+    /// An action that a single operator may take.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "the words of the grammar")]
+    pub enum ActKind {
+        Ack => "ack",
+        Close => "close",
+        ResetBreaker => "reset-breaker",
+        Enrol => "enrol",
+    }
 }
-
-words!(ActKind {
-    Ack => "ack",
-    Close => "close",
-    ResetBreaker => "reset-breaker",
-    Enrol => "enrol",
-});
 
 impl ActKind {
     /// Returns the number of evidence files that the act must name. Closing an incident requires
@@ -236,17 +229,15 @@ impl Statement for Act {
 
 borsh_as_text!(Act);
 
-/// The state of automation: whether it may start new actions.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "the words of the grammar")]
-pub enum Automation {
-    Paused,
-    Running,
+words! {
+    /// The state of automation: whether it may start new actions.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "the words of the grammar")]
+    pub enum Automation {
+        Paused => "paused",
+        Running => "running",
+    }
 }
-
-words!(Automation { Paused => "paused", Running => "running" });
 
 /// `quorate-pause/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,6 +19,7 @@ use crate::remediation::Kind;
 use crate::text::{
     Repeat, Statement, TextError, TextReader, TextWriter, UnknownWord, borsh_as_text,
 };
+use crate::word::key_and_words;
 
 /// Most executors and most parameters of one proposal under rules version 1. Longer lists have a
 /// shorter spelling.
@@ -242,18 +243,8 @@ impl FromStr for Param {
     type Err = UnknownWord;
 
     fn from_str(line: &str) -> Result<Self, UnknownWord> {
-        let unknown = || UnknownWord { kind: "Param", word: line.chars().take(64).collect() };
-        let mut words = line.split(' ');
-        let mut next = || words.next();
-        let key = next().and_then(|word| word.parse().ok()).ok_or_else(unknown)?;
-        let value = next().and_then(|word| word.parse().ok()).ok_or_else(unknown)?;
-        let extra = match next() {
-            Some(word) => Some(word.parse().map_err(|_| unknown())?),
-            None => None,
-        };
-        if next().is_some() {
-            return Err(unknown());
-        }
+        let (key, value, extra) =
+            key_and_words(line).ok_or_else(|| UnknownWord::new("Param", line))?;
         Ok(Self { key, value, extra })
     }
 }

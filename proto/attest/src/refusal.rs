@@ -18,20 +18,19 @@ use crate::number::{DecisionNumber, Epoch, LeafIndex};
 use crate::signed::Signed;
 use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, words};
 
-/// The reason why a coordinator does not cosign a decision.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-pub enum Cause {
-    /// It holds a veto that counts and came before certification.
-    Vetoed,
-    /// It holds a newer observation that contradicts the decision, or the log holds a void of it.
-    Contradicted,
-    /// The leaf's time is off its own clock by more than the charter's skew.
-    Clock,
+words! {
+    /// The reason why a coordinator does not cosign a decision.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    pub enum Cause {
+        /// It holds a veto that counts and came before certification.
+        Vetoed => "vetoed",
+        /// It holds a newer observation that contradicts the decision, or the log holds a void of
+        /// it.
+        Contradicted => "contradicted",
+        /// The leaf's time is off its own clock by more than the charter's skew.
+        Clock => "clock",
+    }
 }
-
-words!(Cause { Vetoed => "vetoed", Contradicted => "contradicted", Clock => "clock" });
 
 /// `quorate-refusal/v1`, signed by a coordinator with its cosignature key.
 #[derive(Debug, Clone, PartialEq, Eq)]

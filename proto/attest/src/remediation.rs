@@ -5,33 +5,25 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::word::words;
+use crate::words;
 
-/// The approval class of a remediation. Discriminants are stored: only append.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[borsh(use_discriminant = true)]
-pub enum Class {
-    /// Charters and incarnations: operators only.
-    Charter = 0,
-    /// Changes the guarded cluster's membership or order, reversibly.
-    Cluster = 1,
-    /// Cannot be undone. Needs operators, observers and a veto window.
-    Irreversible = 2,
-    /// Concerns one member and loses nothing.
-    Local = 3,
-    /// The operators give up a decision whose executor is lost. Its policy is fixed.
-    Abandon = 4,
+words! {
+    /// The approval class of a remediation. Discriminants are stored: only append.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[borsh(use_discriminant = true)]
+    pub enum Class {
+        /// Charters and incarnations: operators only.
+        Charter = 0 => "charter",
+        /// Changes the guarded cluster's membership or order, reversibly.
+        Cluster = 1 => "cluster",
+        /// Cannot be undone. Needs operators, observers and a veto window.
+        Irreversible = 2 => "irreversible",
+        /// Concerns one member and loses nothing.
+        Local = 3 => "local",
+        /// The operators give up a decision whose executor is lost. Its policy is fixed.
+        Abandon = 4 => "abandon",
+    }
 }
-
-words!(Class {
-    Charter => "charter",
-    Cluster => "cluster",
-    Irreversible => "irreversible",
-    Local => "local",
-    Abandon => "abandon",
-});
 
 impl Class {
     /// The classes for which a charter must set a policy.
@@ -84,34 +76,25 @@ enum Outage {
     Ends(Kind),
 }
 
-/// The effect of a kind on a member's process and data, by which its loss is weighed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Touch {
-    /// Its executor neither starts nor stops a member, and changes no data.
-    Nothing,
-    /// The target stops.
-    Stop,
-    /// The target starts.
-    Start,
-    /// The target stops if it runs, and starts.
-    Restart,
-    /// The target gives up its data, and fetches the cluster's.
-    Rejoin,
-    /// A member goes on from data that the decision chooses.
-    Replace,
-    /// The cluster goes on from a standby.
-    Promote,
+words! {
+    /// The effect of a kind on a member's process and data, by which its loss is weighed.
+    pub enum Touch {
+        /// Its executor neither starts nor stops a member, and changes no data.
+        Nothing => "nothing",
+        /// The target stops.
+        Stop => "stop",
+        /// The target starts.
+        Start => "start",
+        /// The target stops if it runs, and starts.
+        Restart => "restart",
+        /// The target gives up its data, and fetches the cluster's.
+        Rejoin => "rejoin",
+        /// A member goes on from data that the decision chooses.
+        Replace => "replace",
+        /// The cluster goes on from a standby.
+        Promote => "promote",
+    }
 }
-
-words!(Touch {
-    Nothing => "nothing",
-    Stop => "stop",
-    Start => "start",
-    Restart => "restart",
-    Rejoin => "rejoin",
-    Replace => "replace",
-    Promote => "promote",
-});
 
 impl Touch {
     /// Returns whether the decision chooses the data with which a member or the cluster goes on.
@@ -140,17 +123,15 @@ pub(crate) struct Row {
 macro_rules! kinds {
     ($($kind:ident = $number:literal, $word:literal, $class:ident, $voters:ident, $targets:ident,
         $executors:ident, $touch:ident, $outage:ident $(($ended:ident))?, $undo:ident $(($by:ident))?;)+) => {
-        /// A kind of remediation. Discriminants are stored: only append.
-        #[derive(
-            Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-        )]
-        #[allow(missing_docs, reason = "each name is its word in scenarios and playbooks")]
-        #[borsh(use_discriminant = true)]
-        pub enum Kind {
-            $($kind = $number,)+
+        words! {
+            /// A kind of remediation. Discriminants are stored: only append.
+            #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+            #[allow(missing_docs, reason = "each name is its word in scenarios and playbooks")]
+            #[borsh(use_discriminant = true)]
+            pub enum Kind {
+                $($kind = $number => $word,)+
+            }
         }
-
-        words!(Kind { $($kind => $word),+ });
 
         impl Kind {
             pub(crate) const fn row(self) -> Row {

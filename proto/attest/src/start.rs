@@ -26,16 +26,16 @@ pub const DECLARE_WORD: &str = "declare";
 /// Its member has held data as a part of its cluster.
 pub const HAS_RUN_WORD: &str = "has-run";
 
-/// The occasion of a start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum StartKind {
-    /// The cluster has never run, and no member holds data.
-    First,
-    /// No member serves, and the system needs one of them to start alone.
-    Cold,
+words! {
+    /// The occasion of a start.
+    #[derive(BorshSerialize, BorshDeserialize)]
+    pub enum StartKind {
+        /// The cluster has never run, and no member holds data.
+        First => "first",
+        /// No member serves, and the system needs one of them to start alone.
+        Cold => "cold",
+    }
 }
-
-words!(StartKind { First => "first", Cold => "cold" });
 
 impl StartKind {
     /// Returns the kind of start that `proposal` is under `charter`, if it is one.

@@ -12,17 +12,15 @@ use crate::number::Epoch;
 use crate::proposal::Proposal;
 use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, words};
 
-/// A validator's verdict on a proposal.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "the words of the grammar")]
-pub enum VoteChoice {
-    Approve,
-    Reject,
+words! {
+    /// A validator's verdict on a proposal.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "the words of the grammar")]
+    pub enum VoteChoice {
+        Approve => "approve",
+        Reject => "reject",
+    }
 }
-
-words!(VoteChoice { Approve => "approve", Reject => "reject" });
 
 /// `quorate-vote/v1`, signed by validators.
 #[derive(Debug, Clone, PartialEq, Eq)]

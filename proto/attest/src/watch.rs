@@ -3,23 +3,22 @@
 use crate::id::{MemberId, Word};
 use crate::proposal::Param;
 use crate::remediation::Kind;
-use crate::word::words;
+use crate::words;
 
 /// The key of the parameter that [`attestation`] writes.
 pub const UNGATED_PARAM: &str = "ungated";
 
-/// The extent to which Quorate may act on one host.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HostMode {
-    /// The agent only reads, and the member starts without a gate.
-    Watching,
-    /// The host is being armed or disarmed, so nothing may rely on its gate.
-    Arming,
-    /// The member starts behind its gate, and the agent executes decisions.
-    Armed,
+words! {
+    /// The extent to which Quorate may act on one host.
+    pub enum HostMode {
+        /// The agent only reads, and the member starts without a gate.
+        Watching => "watching",
+        /// The host is being armed or disarmed, so nothing may rely on its gate.
+        Arming => "arming",
+        /// The member starts behind its gate, and the agent executes decisions.
+        Armed => "armed",
+    }
 }
-
-words!(HostMode { Watching => "watching", Arming => "arming", Armed => "armed" });
 
 /// Returns the operators' word that `member` stays off until its host is armed or its data is wiped.
 pub fn attestation(member: &MemberId) -> Param {

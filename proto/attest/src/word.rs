@@ -1,17 +1,33 @@
-//! Enums whose values are fixed words of the grammar.
+//! Enums whose values are fixed words.
+
+use std::str::FromStr;
 
 use thiserror::Error;
 
+use crate::id::Word;
 use crate::redact;
 
-/// Implements `Display` and `FromStr` for an enum of fixed words.
+/// Defines an enum of fixed words, so that each word stands once, beside its variant.
+///
+/// The enum has `ALL`, `as_str`, `Display` and `FromStr`, and derives `Debug`, `Clone`, `Copy`,
+/// `PartialEq` and `Eq`. The words are written out, because renaming a variant must not change
+/// a signed text.
+#[macro_export]
 macro_rules! words {
-    ($name:ident { $($variant:ident => $word:literal),+ $(,)? }) => {
+    ($(#[$($attribute:tt)*])* $visibility:vis enum $name:ident {
+        $($(#[$($doc:tt)*])* $variant:ident $(= $number:literal)? => $word:literal,)+
+    }) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        $(#[$($attribute)*])*
+        $visibility enum $name {
+            $($(#[$($doc)*])* $variant $(= $number)?,)+
+        }
+
         impl $name {
-            /// Every value, in the order of the grammar.
+            /// Every value, in the order of the definition.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// Returns the word of the grammar.
+            /// Returns the word.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
             }
@@ -24,21 +40,17 @@ macro_rules! words {
         }
 
         impl std::str::FromStr for $name {
-            type Err = $crate::word::UnknownWord;
+            type Err = $crate::UnknownWord;
 
-            fn from_str(word: &str) -> Result<Self, Self::Err> {
+            fn from_str(word: &str) -> Result<Self, $crate::UnknownWord> {
                 match word {
                     $($word => Ok(Self::$variant),)+
-                    other => Err($crate::word::UnknownWord {
-                        kind: stringify!($name),
-                        word: other.chars().take(64).collect(),
-                    }),
+                    other => Err($crate::UnknownWord::new(stringify!($name), other)),
                 }
             }
         }
     };
 }
-pub(crate) use words;
 
 /// A word that is not allowed in this position.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -48,4 +60,19 @@ pub struct UnknownWord {
     pub kind: &'static str,
     /// The word, cut to 64 characters.
     pub word: String,
+}
+
+impl UnknownWord {
+    /// Returns the error for a `word` that is no `kind`.
+    pub fn new(kind: &'static str, word: &str) -> Self {
+        Self { kind, word: word.chars().take(64).collect() }
+    }
+}
+
+/// Reads a key that is followed by one or two words, as facts and params are written.
+pub(crate) fn key_and_words<K: FromStr>(line: &str) -> Option<(K, Word, Option<Word>)> {
+    let mut words = line.split(' ');
+    let (key, value) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let extra = words.next().map(str::parse).transpose().ok()?;
+    words.next().is_none().then_some((key, value, extra))
 }

@@ -10,34 +10,22 @@ use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::{TextError, TextReader, TextWriter};
+use quorate_attest::words;
 
 use quorate_platform::file::{self, Replace};
 
 const FIRST_LINE: &str = "quorate-host-state/v1";
 const BYTES_MAX: u64 = 128 << 10;
 
-/// The last step of a recovery that reached a data directory.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HostState {
-    /// Collected: it confirms nothing, cosigns nothing and starts no member.
-    Suspended,
-    /// The suspension was aborted.
-    Resumed,
-    /// A newer incarnation was applied, here or elsewhere. This is permanent.
-    Retired,
-}
-
-impl HostState {
-    const fn word(self) -> &'static str {
-        match self {
-            Self::Suspended => "suspended",
-            Self::Resumed => "resumed",
-            Self::Retired => "retired",
-        }
-    }
-
-    fn of_word(word: &str) -> Option<Self> {
-        [Self::Suspended, Self::Resumed, Self::Retired].into_iter().find(|it| it.word() == word)
+words! {
+    /// The last step of a recovery that reached a data directory.
+    pub enum HostState {
+        /// Collected: it confirms nothing, cosigns nothing and starts no member.
+        Suspended => "suspended",
+        /// The suspension was aborted.
+        Resumed => "resumed",
+        /// A newer incarnation was applied, here or elsewhere. This is permanent.
+        Retired => "retired",
     }
 }
 
@@ -90,7 +78,7 @@ impl HostRecord {
         let suspension = self.suspension.map_or_else(|| "-".to_owned(), |it| it.to_string());
         writer
             .line("origin", &self.origin)
-            .line("state", self.state.word())
+            .line("state", self.state)
             .line("suspension", suspension);
         let mut bytes = writer.finish().into_bytes();
         if let Some(incarnation) = &self.incarnation {
@@ -116,7 +104,7 @@ impl HostRecord {
     fn parse_header(header: &str) -> Result<Self, TextError> {
         let mut reader = TextReader::start(header, FIRST_LINE)?;
         let origin = reader.value("origin")?;
-        let state = reader.value_with("state", HostState::of_word)?;
+        let state = reader.value("state")?;
         let suspension = reader.value_with("suspension", |word| match word {
             "-" => Some(None),
             nonce => nonce.parse().ok().map(Some),

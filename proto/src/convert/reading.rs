@@ -65,7 +65,7 @@ impl ClusterVerdict {
 
     /// Returns the step that `command` runs.
     pub fn first_step(&self) -> Option<FirstStep> {
-        FirstStep::parse(&self.step)
+        self.step.parse().ok()
     }
 
     /// Returns the words that precede the summary: `kv is not serving`.

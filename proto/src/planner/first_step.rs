@@ -8,6 +8,7 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::mutant;
 use quorate_attest::reading::Cause;
 use quorate_attest::shell::quorate;
+use quorate_attest::words;
 
 use super::member::Member;
 use super::plan::plan;
@@ -17,51 +18,29 @@ use super::state::{ClusterState, Strategy};
 use super::step::{Operation, PlannedStep, When};
 use crate::pb::v1::{ClusterVerdict, ServiceState};
 
-/// The first thing to run on an operator's machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FirstStep {
-    /// Read the plan in `status`.
-    Status,
-    /// Look for the cause with `doctor`.
-    Doctor,
-    /// Let `declare-dead` lead through the declaration and the regrowth.
-    DeclareDead,
-    /// Let `declare-dead` adopt data that was restored with the system's own tools.
-    Adopt,
-    /// Give the cluster its first start, or a cold start.
-    Start,
-    /// End a stall by a view change.
-    ViewChange,
-    /// Give a member whose disk is lost a new copy of the data.
-    Rejoin,
-    /// Let shared hosts go on without a missing one.
-    PermitHosts,
+words! {
+    /// The first thing to run on an operator's machine.
+    pub enum FirstStep {
+        /// Read the plan in `status`.
+        Status => "status",
+        /// Look for the cause with `doctor`.
+        Doctor => "doctor",
+        /// Let `declare-dead` lead through the declaration and the regrowth.
+        DeclareDead => "declare-dead",
+        /// Let `declare-dead` adopt data that was restored with the system's own tools.
+        Adopt => "adopt",
+        /// Give the cluster its first start, or a cold start.
+        Start => "start",
+        /// End a stall by a view change.
+        ViewChange => "view-change",
+        /// Give a member whose disk is lost a new copy of the data.
+        Rejoin => "rejoin",
+        /// Let shared hosts go on without a missing one.
+        PermitHosts => "permit-hosts",
+    }
 }
 
 impl FirstStep {
-    /// Returns the word that verdicts and stored pages carry.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Status => "status",
-            Self::Doctor => "doctor",
-            Self::DeclareDead => "declare-dead",
-            Self::Adopt => "adopt",
-            Self::Start => "start",
-            Self::ViewChange => "view-change",
-            Self::Rejoin => "rejoin",
-            Self::PermitHosts => "permit-hosts",
-        }
-    }
-
-    /// Reads that word.
-    pub fn parse(word: &str) -> Option<Self> {
-        use FirstStep::{
-            Adopt, DeclareDead, Doctor, PermitHosts, Rejoin, Start, Status, ViewChange,
-        };
-        let all = [Status, Doctor, DeclareDead, Adopt, Start, ViewChange, Rejoin, PermitHosts];
-        all.into_iter().find(|step| step.as_str() == word)
-    }
-
     /// Returns the command line for `cluster`. That of a rejoin names a member, which only the plan knows.
     pub fn command(self, cluster: &ClusterId) -> String {
         String::from(match self {
@@ -204,7 +183,7 @@ mod tests {
             ("view-change", "quorate view-change --cluster kv"),
             ("permit-hosts", "quorate hosts permit"),
         ] {
-            assert_eq!(FirstStep::parse(word).unwrap().command(&"kv".parse().unwrap()), command);
+            assert_eq!(word.parse::<FirstStep>().unwrap().command(&"kv".parse().unwrap()), command);
         }
     }
 }

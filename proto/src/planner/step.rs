@@ -3,6 +3,7 @@
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::preflight::Loss;
 use quorate_attest::start::StartKind;
+use quorate_attest::words;
 
 use super::reason::{Caution, Reason};
 
@@ -200,35 +201,36 @@ pub enum Place {
     CoordinatorHost,
 }
 
-/// The condition of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum When {
-    /// There is no condition.
-    Now,
-    /// The member's data is intact.
-    IfDataIntact,
-    /// The member's data is lost or damaged.
-    IfDataLost,
-    /// The member's data was restored on purpose, and is to replace the cluster's.
-    IfDataRestored,
-    /// The member runs, but does not answer.
-    IfHung,
-    /// The host can come back.
-    IfHostReturns,
-    /// The host is gone for good.
-    IfHostLost,
-    /// The member was removed from its system on purpose.
-    IfRemoved,
-    /// An operator has ended the member's hold.
-    AfterRelease,
-    /// An operator has repaired the data, or mounted the right volume.
-    AfterRepair,
-    /// An operator has moved the member's old data aside.
-    AfterDataMoved,
-    /// An election has had a minute to end.
-    AfterElection,
-    /// The earlier steps have not helped.
-    Otherwise,
+words! {
+    /// The condition of a step.
+    pub enum When {
+        /// There is no condition.
+        Now => "now",
+        /// The member's data is intact.
+        IfDataIntact => "if-data-intact",
+        /// The member's data is lost or damaged.
+        IfDataLost => "if-data-lost",
+        /// The member's data was restored on purpose, and is to replace the cluster's.
+        IfDataRestored => "if-data-restored",
+        /// The member runs, but does not answer.
+        IfHung => "if-hung",
+        /// The host can come back.
+        IfHostReturns => "if-host-returns",
+        /// The host is gone for good.
+        IfHostLost => "if-host-lost",
+        /// The member was removed from its system on purpose.
+        IfRemoved => "if-removed",
+        /// An operator has ended the member's hold.
+        AfterRelease => "after-release",
+        /// An operator has repaired the data, or mounted the right volume.
+        AfterRepair => "after-repair",
+        /// An operator has moved the member's old data aside.
+        AfterDataMoved => "after-data-moved",
+        /// An election has had a minute to end.
+        AfterElection => "after-election",
+        /// The earlier steps have not helped.
+        Otherwise => "otherwise",
+    }
 }
 
 /// The trouble that a hold or a restart answers, which becomes its signed reason.
@@ -267,8 +269,10 @@ impl Declare {
     }
 }
 
-/// A member that a declaration tombstones.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A member that a declaration tombstones. Its `Display` writes the value of `--dead` or
+/// `--fenced`.
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{member}={evidence}")]
 pub struct LeftOut {
     /// The member's name.
     pub member: MemberId,

@@ -58,7 +58,7 @@ pub(super) async fn log(session: &Session) -> Option<VerifiedLog> {
 pub(super) fn describe(steps: &[PlannedStep]) -> String {
     let describe = |step: &PlannedStep| {
         let member = step.operation.member().map(|member| format!(" {member}")).unwrap_or_default();
-        format!("{}{member} ({})", step.operation.word(), step.when.word())
+        format!("{}{member} ({})", step.operation.word(), step.when.as_str())
     };
     format!("[{}]", Vec::from_iter(steps.iter().map(describe)).join(", "))
 }

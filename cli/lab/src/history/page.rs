@@ -57,7 +57,7 @@ pub(super) struct Advice {
 
 impl Advice {
     pub(super) fn applies(&self, when: When) -> bool {
-        self.when == when.word()
+        self.when == when.as_str()
     }
 
     /// Returns whether it adopts data that somebody has restored on purpose.

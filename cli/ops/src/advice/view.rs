@@ -260,7 +260,7 @@ impl Step {
             command: renderer.command(&step.operation),
             arguments,
             operation: step.operation.word(),
-            when: step.when.word(),
+            when: step.when.as_str(),
             cautions: step.cautions.iter().map(Caution::word).collect(),
         }
     }

@@ -166,7 +166,7 @@ async fn health(
         );
         let message = if step.action == Action::Remove {
             format!("the charter lists {name}, but the system does not")
-        } else if step.action == Action::Join && step.when == When::Now.word() {
+        } else if step.action == Action::Join && step.when == When::Now.as_str() {
             format!("the system lists {name}, but the charter does not")
         } else {
             continue;

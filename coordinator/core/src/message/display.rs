@@ -5,8 +5,7 @@ use std::fmt::{self, Display, Formatter};
 use quorate_attest::quorum::TallyResult;
 
 use crate::message::command::{Body, Command};
-use crate::message::effect::Alarm;
-use crate::message::outcome::{Ending, Novelty, Outcome, ProposalStatus, SlotChange};
+use crate::message::outcome::{Outcome, ProposalStatus, SlotChange};
 use crate::message::rejection::{Lift, RuleRefused};
 use crate::notify::Notify;
 
@@ -110,15 +109,6 @@ impl Display for Body {
     }
 }
 
-impl Display for Novelty {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::New => "",
-            Self::Repeated => " again",
-        })
-    }
-}
-
 impl Display for Outcome {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
@@ -186,35 +176,6 @@ impl Display for ProposalStatus {
     }
 }
 
-impl Display for Alarm {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stuck { cluster, token, awaited } => {
-                write!(f, "stuck {cluster} {token}: awaits")?;
-                awaited.iter().try_for_each(|agent| write!(f, " {agent}"))
-            }
-            Self::Equivocation { key, evidence } => {
-                write!(f, "equivocation of {key}, evidence at leaf {evidence}")
-            }
-            Self::Escalated { cluster, incident, severity } => {
-                write!(f, "escalated: {cluster} {incident} {severity}")
-            }
-            Self::Unverified { cluster, incident, number } => {
-                write!(f, "unverified: {cluster} {incident} since decision {number}")
-            }
-            Self::BreakerOpen { cluster, target } => write!(f, "breaker open: {cluster} {target}"),
-            Self::Inconclusive { cluster, token, agent } => {
-                write!(f, "inconclusive {cluster} {token}, says {agent}")
-            }
-            Self::Harmful { cluster, token } => write!(f, "harmful {cluster} {token}"),
-            Self::DecisionRefused { cluster, token, .. } => {
-                write!(f, "decision refused: {cluster} {token}")
-            }
-            Self::JournalRolledBack { agent } => write!(f, "journal rolled back: {agent}"),
-        }
-    }
-}
-
 impl Display for RuleRefused {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "rule {}", self.rule)?;
@@ -233,11 +194,5 @@ impl Display for RuleRefused {
             Some(next) => write!(f, "; next allowed {}", next.utc()),
             None => Ok(()),
         }
-    }
-}
-
-impl Display for Ending {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }

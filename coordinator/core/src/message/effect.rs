@@ -23,10 +23,11 @@ pub enum Effect {
 }
 
 /// An event that needs an operator's attention. Every replica raises it once.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize, derive_more::Display)]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub enum Alarm {
     /// A decision holds its slot past its time and `awaited` have not reported.
+    #[display("stuck {cluster} {token}: awaits{}", listed(awaited))]
     Stuck {
         /// The guarded cluster whose slot is held.
         cluster: ClusterId,
@@ -36,24 +37,18 @@ pub enum Alarm {
         awaited: Vec<KeyName>,
     },
     /// A key signed two conflicting statements. The evidence is in the log.
-    Equivocation {
-        key: KeyName,
-        evidence: LeafIndex,
-    },
+    #[display("equivocation of {key}, evidence at leaf {evidence}")]
+    Equivocation { key: KeyName, evidence: LeafIndex },
     /// A target has used up its attempts and is blocked until an operator resets it.
-    BreakerOpen {
-        cluster: ClusterId,
-        target: Word,
-    },
+    #[display("breaker open: {cluster} {target}")]
+    BreakerOpen { cluster: ClusterId, target: Word },
     /// A playbook's attempts have failed, and the incident is escalated to operators. Raised once
     /// per incident.
-    Escalated {
-        cluster: ClusterId,
-        incident: IncidentId,
-        severity: Severity,
-    },
+    #[display("escalated: {cluster} {incident} {severity}")]
+    Escalated { cluster: ClusterId, incident: IncidentId, severity: Severity },
     /// A playbook's attempt succeeded but names no execution record, so the incident stays open
     /// until an operator closes it. Raised once per incident.
+    #[display("unverified: {cluster} {incident} since decision {number}")]
     Unverified {
         cluster: ClusterId,
         incident: IncidentId,
@@ -61,17 +56,17 @@ pub enum Alarm {
         number: DecisionNumber,
     },
     /// An executor cannot determine the result. The slot stays taken.
+    #[display("inconclusive {cluster} {token}, says {agent}")]
     Inconclusive {
         cluster: ClusterId,
         token: FencingToken,
         /// The executor.
         agent: KeyName,
     },
-    Harmful {
-        cluster: ClusterId,
-        token: FencingToken,
-    },
+    #[display("harmful {cluster} {token}")]
+    Harmful { cluster: ClusterId, token: FencingToken },
     /// Enough coordinators refused to certify a decision; it is void and its slot is free.
+    #[display("decision refused: {cluster} {token}")]
     DecisionRefused {
         /// The guarded cluster.
         cluster: ClusterId,
@@ -80,7 +75,11 @@ pub enum Alarm {
         proposal: ProposalId,
     },
     /// An agent's journal was rolled back or replaced since its last claim.
-    JournalRolledBack {
-        agent: KeyName,
-    },
+    #[display("journal rolled back: {agent}")]
+    JournalRolledBack { agent: KeyName },
+}
+
+/// Returns the names, each after a space.
+fn listed(names: &[KeyName]) -> String {
+    names.iter().map(|name| format!(" {name}")).collect()
 }

@@ -9,6 +9,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, LeafIndex, Sequence};
 use quorate_attest::quorum::Tally;
 use quorate_attest::shared::Shared;
+use quorate_attest::words;
 
 use crate::message::command::MachineVersion;
 use crate::message::effect::Effect;
@@ -42,11 +43,15 @@ impl Applied {
 }
 
 /// Whether an entry was new or a repetition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, derive_more::Display,
+)]
 pub enum Novelty {
     /// It was recorded.
+    #[display("")]
     New,
     /// It was recorded before; nothing changed.
+    #[display(" again")]
     Repeated,
 }
 
@@ -162,38 +167,24 @@ pub enum SlotChange {
     RollbackOrdered,
 }
 
-/// The way in which a proposal ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
-pub enum Ending {
-    /// It became a decision.
-    Decided,
-    /// Enough validators rejected it.
-    Rejected,
-    /// An operator vetoed it.
-    Vetoed,
-    /// Its proposer withdrew it.
-    Withdrawn,
-    /// It expired.
-    Expired,
-    /// It was no longer needed.
-    Superseded,
-    /// The charter changed.
-    Epoch,
-}
-
-impl Ending {
-    /// Returns the name used in statements and answers.
-    #[must_use]
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Decided => "decided",
-            Self::Rejected => "rejected",
-            Self::Vetoed => "vetoed",
-            Self::Withdrawn => "withdrawn",
-            Self::Expired => "expired",
-            Self::Superseded => "superseded",
-            Self::Epoch => "epoch",
-        }
+words! {
+    /// The way in which a proposal ended.
+    #[derive(PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+    pub enum Ending {
+        /// It became a decision.
+        Decided => "decided",
+        /// Enough validators rejected it.
+        Rejected => "rejected",
+        /// An operator vetoed it.
+        Vetoed => "vetoed",
+        /// Its proposer withdrew it.
+        Withdrawn => "withdrawn",
+        /// It expired.
+        Expired => "expired",
+        /// It was no longer needed.
+        Superseded => "superseded",
+        /// The charter changed.
+        Epoch => "epoch",
     }
 }
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use crate::id::{FactKey, Word};
 use crate::text::{UnknownWord, words};
+use crate::word::key_and_words;
 
 /// `fact <label> <word>[ <word>]`, for instance `fact member n2 unreachable`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,144 +33,98 @@ impl FromStr for Fact {
     type Err = UnknownWord;
 
     fn from_str(line: &str) -> Result<Self, UnknownWord> {
-        let unknown = || UnknownWord { kind: "Fact", word: line.chars().take(64).collect() };
-        let words: Vec<&str> = line.split(' ').collect();
-        let (key, value, extra) = match words.as_slice() {
-            [key, value] => (*key, *value, None),
-            [key, value, extra] => (*key, *value, Some(*extra)),
-            _ => return Err(unknown()),
-        };
-        Ok(Self {
-            key: key.parse().map_err(|_| unknown())?,
-            value: value.parse().map_err(|_| unknown())?,
-            extra: extra.map(str::parse).transpose().map_err(|_| unknown())?,
-        })
+        let (key, value, extra) =
+            key_and_words(line).ok_or_else(|| UnknownWord::new("Fact", line))?;
+        Ok(Self { key, value, extra })
     }
 }
 
-/// The known keys of facts. One compares equal to the key of a signed fact, and of a listed one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FactKind {
-    /// `member <id> up|down|unreachable`: the result of a probe.
-    Member,
-    /// `agent <member> running`: the agent has nothing else to report.
-    Agent,
-    /// `starting <member>`: the agent's own member is starting.
-    Starting,
-    /// `unstarted <member>`: the agent's own member has never run on its host.
-    Unstarted,
-    /// `idle <member>`: the agent's own member answers, but does not participate.
-    Idle,
-    /// `no-restart <member>`: the agent's own member fails its probe, but is neither crashed nor hung.
-    NoRestart,
-    /// `stopped-by-hand <member> [<unit>]`: a person has stopped the agent's own member.
-    StoppedByHand,
-    /// `stopped <member> [<digest>]`: a signed stop under that hold, or else for a tombstone.
-    Stopped,
-    /// `shut-out <member> <token>`: that declaration's tombstone is on the disk for the member's gate, and
-    /// the member has been stopped since.
-    ShutOut,
-    /// `released <member> <ms>`, which withdraws all earlier stops at that time. It makes a withdrawal
-    /// differ from earlier observations, so that it is replicated.
-    Released,
-    /// `fenced <member> <digest>`: a fencing proof.
-    Fenced,
-    /// `host <member> <mode>`, signed unless both the cluster and the host are armed.
-    Host,
-    /// `place <host> <directory>`: where the agent's own member would be readmitted.
-    Place,
-    /// `address <member> <host>`: a host at which the agent knows that member.
-    Address,
-    /// `voter <name> up|unreachable`: a voter of the system that the charter lacks.
-    Voter,
-    /// `recovery <word>`: what the system can and needs, in the words of [`crate::start`].
-    Recovery,
-    /// `roster <index>`: the newest change of the roster that the agent knows.
-    Roster,
-    /// `unsettled <count>`: the agent remembers so many changes that the log lacks.
-    Unsettled,
-    /// `view <number>`: the view of a chain's consensus.
-    View,
-    /// `candidate <target> <rank>`: a view change there may end the stall. 0 is best.
-    Candidate,
-    /// `stall <key> <value>`: a parameter of that view change.
-    Stall,
-    /// `power <member> <n>`: the voting power of a member that participates.
-    Power,
-    /// `power-idle <member> <n>`: the same for one that does not.
-    PowerIdle,
-    /// `power-outside <n> <largest>`: the participating power outside the charter.
-    PowerOutside,
-    /// `power-total <n>`: the power of all validators.
-    PowerTotal,
-    /// `peer-minimum <setting> <n>`: the fewest peers that the agent's own node needs.
-    PeerMinimum,
-    /// `peer-needed <peer> <left>`: a ban of that peer would leave too few.
-    PeerNeeded,
-    /// `signal <playbook>/<signal> <target>`: the agent has measured that it holds.
-    Signal,
-    /// `check <incident>/<check> <result>:<value>`: a closing check.
-    Check,
-    /// `measure <name> <value>`, sent while a decision runs. No rule reads it.
-    Measure,
-    /// `drill running|idle <due, or 0>`: the state of the agent's drills.
-    Drill,
-    /// `drill-last passed|failed <finished>/<recovery ms>/<data age ms>`.
-    DrillLast,
-    /// `drill-ask <backup> <started>`: a request for a rehearsed vote.
-    DrillAsk,
-    /// `drill-vote <proposal> <signature>`: the answer.
-    DrillVote,
-    /// `abstains <proposal> <reason>`, with `~` for blanks. No rule reads it.
-    Abstains,
-    /// `unable vote <reason>`, with `~` for blanks: the agent cannot record a vote. No rule reads it.
-    Unable,
-    /// `version <n>`: the newest rules that the agent supports.
-    Version,
-    /// `omitted <count>`: so many facts did not fit.
-    Omitted,
+words! {
+    /// The known keys of facts. One compares equal to the key of a signed fact, and of a listed
+    /// one.
+    pub enum FactKind {
+        /// `member <id> up|down|unreachable`: the result of a probe.
+        Member => "member",
+        /// `agent <member> running`: the agent has nothing else to report.
+        Agent => "agent",
+        /// `starting <member>`: the agent's own member is starting.
+        Starting => "starting",
+        /// `unstarted <member>`: the agent's own member has never run on its host.
+        Unstarted => "unstarted",
+        /// `idle <member>`: the agent's own member answers, but does not participate.
+        Idle => "idle",
+        /// `no-restart <member>`: the agent's own member fails its probe, but is neither crashed
+        /// nor hung.
+        NoRestart => "no-restart",
+        /// `stopped-by-hand <member> [<unit>]`: a person has stopped the agent's own member.
+        StoppedByHand => "stopped-by-hand",
+        /// `stopped <member> [<digest>]`: a signed stop under that hold, or else for a tombstone.
+        Stopped => "stopped",
+        /// `shut-out <member> <token>`: that declaration's tombstone is on the disk for the
+        /// member's gate, and the member has been stopped since.
+        ShutOut => "shut-out",
+        /// `released <member> <ms>`, which withdraws all earlier stops at that time. It makes a
+        /// withdrawal differ from earlier observations, so that it is replicated.
+        Released => "released",
+        /// `fenced <member> <digest>`: a fencing proof.
+        Fenced => "fenced",
+        /// `host <member> <mode>`, signed unless both the cluster and the host are armed.
+        Host => "host",
+        /// `place <host> <directory>`: where the agent's own member would be readmitted.
+        Place => "place",
+        /// `address <member> <host>`: a host at which the agent knows that member.
+        Address => "address",
+        /// `voter <name> up|unreachable`: a voter of the system that the charter lacks.
+        Voter => "voter",
+        /// `recovery <word>`: what the system can and needs, in the words of [`crate::start`].
+        Recovery => "recovery",
+        /// `roster <index>`: the newest change of the roster that the agent knows.
+        Roster => "roster",
+        /// `unsettled <count>`: the agent remembers so many changes that the log lacks.
+        Unsettled => "unsettled",
+        /// `view <number>`: the view of a chain's consensus.
+        View => "view",
+        /// `candidate <target> <rank>`: a view change there may end the stall. 0 is best.
+        Candidate => "candidate",
+        /// `stall <key> <value>`: a parameter of that view change.
+        Stall => "stall",
+        /// `power <member> <n>`: the voting power of a member that participates.
+        Power => "power",
+        /// `power-idle <member> <n>`: the same for one that does not.
+        PowerIdle => "power-idle",
+        /// `power-outside <n> <largest>`: the participating power outside the charter.
+        PowerOutside => "power-outside",
+        /// `power-total <n>`: the power of all validators.
+        PowerTotal => "power-total",
+        /// `peer-minimum <setting> <n>`: the fewest peers that the agent's own node needs.
+        PeerMinimum => "peer-minimum",
+        /// `peer-needed <peer> <left>`: a ban of that peer would leave too few.
+        PeerNeeded => "peer-needed",
+        /// `signal <playbook>/<signal> <target>`: the agent has measured that it holds.
+        Signal => "signal",
+        /// `check <incident>/<check> <result>:<value>`: a closing check.
+        Check => "check",
+        /// `measure <name> <value>`, sent while a decision runs. No rule reads it.
+        Measure => "measure",
+        /// `drill running|idle <due, or 0>`: the state of the agent's drills.
+        Drill => "drill",
+        /// `drill-last passed|failed <finished>/<recovery ms>/<data age ms>`.
+        DrillLast => "drill-last",
+        /// `drill-ask <backup> <started>`: a request for a rehearsed vote.
+        DrillAsk => "drill-ask",
+        /// `drill-vote <proposal> <signature>`: the answer.
+        DrillVote => "drill-vote",
+        /// `abstains <proposal> <reason>`, with `~` for blanks. No rule reads it.
+        Abstains => "abstains",
+        /// `unable vote <reason>`, with `~` for blanks: the agent cannot record a vote. No rule
+        /// reads it.
+        Unable => "unable",
+        /// `version <n>`: the newest rules that the agent supports.
+        Version => "version",
+        /// `omitted <count>`: so many facts did not fit.
+        Omitted => "omitted",
+    }
 }
-
-words!(FactKind {
-    Member => "member",
-    Agent => "agent",
-    Starting => "starting",
-    Unstarted => "unstarted",
-    Idle => "idle",
-    NoRestart => "no-restart",
-    StoppedByHand => "stopped-by-hand",
-    Stopped => "stopped",
-    ShutOut => "shut-out",
-    Released => "released",
-    Fenced => "fenced",
-    Host => "host",
-    Place => "place",
-    Address => "address",
-    Voter => "voter",
-    Recovery => "recovery",
-    Roster => "roster",
-    Unsettled => "unsettled",
-    View => "view",
-    Candidate => "candidate",
-    Stall => "stall",
-    Power => "power",
-    PowerIdle => "power-idle",
-    PowerOutside => "power-outside",
-    PowerTotal => "power-total",
-    PeerMinimum => "peer-minimum",
-    PeerNeeded => "peer-needed",
-    Signal => "signal",
-    Check => "check",
-    Measure => "measure",
-    Drill => "drill",
-    DrillLast => "drill-last",
-    DrillAsk => "drill-ask",
-    DrillVote => "drill-vote",
-    Abstains => "abstains",
-    Unable => "unable",
-    Version => "version",
-    Omitted => "omitted",
-});
 
 impl FactKind {
     /// Returns the fact with this key and the one or two `words`; `None` if those are not valid.

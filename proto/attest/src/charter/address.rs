@@ -135,6 +135,12 @@ impl Charter {
         self.rule.sort_by_cached_key(ToString::to_string);
         Ok(())
     }
+
+    /// Sets a rule whose name and value are made of constants, numbers and labels.
+    pub(super) fn set_valid(&mut self, scope: Scope, rule: &str, value: impl ToString) {
+        self.set_value(scope, rule, &value.to_string())
+            .expect("both words are valid by construction");
+    }
 }
 
 /// Splits `host:port,host:port`.

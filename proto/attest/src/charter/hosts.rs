@@ -34,19 +34,13 @@ impl Charter {
 
     /// Records that `member` shares the host of coordinator `id`. Replaces the cluster's lines about
     /// either of them.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_host(&mut self, id: u64, cluster: &ClusterId, member: &MemberId) {
         let scope = Scope::Cluster(cluster.clone());
         self.rule.retain(|line| {
             let is_about = |host| host == id || line.value.as_str() == member.as_str();
             line.scope != scope || !host_id(line).is_some_and(is_about)
         });
-        self.rule.push(RuleLine {
-            scope,
-            rule: format!("{HOST_RULE_PREFIX}{id}").parse().expect("the rule's name is a label"),
-            value: member.as_str().parse().expect("a label is a word"),
-        });
-        self.rule.sort_by_cached_key(ToString::to_string);
+        self.set_valid(scope, &format!("{HOST_RULE_PREFIX}{id}"), member);
     }
 
     /// Removes the lines about the host of coordinator `id`.

@@ -1,7 +1,5 @@
 //! The charter's multi-word lines.
 
-use std::fmt::{self, Display, Formatter};
-
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::id::{AdapterName, ClusterId, Digest, Domain, MemberId, PlaybookId, RuleName, Word};
@@ -40,16 +38,16 @@ impl OperatorLine {
     }
 }
 
-/// The behaviour of a member's gate when it cannot reach the coordinators.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum Gate {
-    /// Start. Such a cluster can never declare a member dead.
-    Open,
-    /// Do not start. This is the default, and *dead-stays-dead* requires it.
-    Closed,
+words! {
+    /// The behaviour of a member's gate when it cannot reach the coordinators.
+    #[derive(BorshSerialize, BorshDeserialize)]
+    pub enum Gate {
+        /// Start. Such a cluster can never declare a member dead.
+        Open => "open",
+        /// Do not start. This is the default, and *dead-stays-dead* requires it.
+        Closed => "closed",
+    }
 }
-
-words!(Gate { Open => "open", Closed => "closed" });
 
 /// `cluster <label> <adapter> open|closed`.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
@@ -78,8 +76,9 @@ impl ClusterLine {
 }
 
 /// `member <cluster> <member> <domain|->`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{cluster} {member} {}", or_word(self.domain.as_ref(), "-"))]
 pub struct MemberLine {
     pub cluster: ClusterId,
     pub member: MemberId,
@@ -98,23 +97,16 @@ impl MemberLine {
     }
 }
 
-impl Display for MemberLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let domain = or_word(self.domain.as_ref(), "-");
-        write!(formatter, "{} {} {domain}", self.cluster, self.member)
+words! {
+    /// The voting role of an agent.
+    #[derive(BorshSerialize, BorshDeserialize)]
+    pub enum AgentMode {
+        /// Votes from its own probes.
+        Observer => "observer",
+        /// Executes and reports, and never votes.
+        Mute => "mute",
     }
 }
-
-/// The voting role of an agent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum AgentMode {
-    /// Votes from its own probes.
-    Observer,
-    /// Executes and reports, and never votes.
-    Mute,
-}
-
-words!(AgentMode { Observer => "observer", Mute => "mute" });
 
 /// `agent <cluster> <member> observer|mute <vkey>`.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
@@ -142,7 +134,8 @@ impl AgentLine {
 }
 
 /// `class <cluster|*> <class> <num>/<den> <min> <operators> <veto span> <start window span>`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{scope} {class} {policy}")]
 pub struct ClassLine {
     /// The clusters that the line applies to.
     pub scope: Scope,
@@ -154,7 +147,10 @@ pub struct ClassLine {
 
 /// The approval policy of a class: `max(min, ⌊n·numerator/denominator⌋ + 1)` of n voices must
 /// approve, including `operators` distinct operators.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, derive_more::Display,
+)]
+#[display("{numerator}/{denominator} {min} {operators} {veto} {start}")]
 pub struct ClassPolicy {
     /// The numerator of the fraction that must be exceeded.
     pub numerator: u32,
@@ -198,17 +194,6 @@ impl ClassLine {
     }
 }
 
-impl Display for ClassLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let Self { scope, class, policy } = self;
-        let ClassPolicy { numerator, denominator, min, operators, veto, start } = policy;
-        write!(
-            formatter,
-            "{scope} {class} {numerator}/{denominator} {min} {operators} {veto} {start}"
-        )
-    }
-}
-
 /// The decisions that a budget line limits.
 #[derive(
     Debug,
@@ -249,7 +234,8 @@ impl Limited {
 }
 
 /// `budget <cluster|*> <class|target|global> <burst> <period span> <cooldown span>`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{scope} {limited} {limit}")]
 pub struct BudgetLine {
     /// The clusters that the line applies to.
     pub scope: Scope,
@@ -261,8 +247,11 @@ pub struct BudgetLine {
 
 /// A token bucket of `burst` decisions that gains one every `period`, with a `cooldown` after each
 /// completion.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize, derive_more::Display,
+)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
+#[display("{burst} {period} {cooldown}")]
 pub struct BudgetLimit {
     pub burst: u32,
     pub period: Span,
@@ -278,13 +267,6 @@ impl BudgetLine {
             cooldown: cooldown.parse().ok()?,
         };
         Some(Self { scope: Scope::read(scope)?, limited: Limited::read(limited)?, limit })
-    }
-}
-
-impl Display for BudgetLine {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let BudgetLimit { burst, period, cooldown } = self.limit;
-        write!(formatter, "{} {} {burst} {period} {cooldown}", self.scope, self.limited)
     }
 }
 

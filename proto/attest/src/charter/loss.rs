@@ -26,10 +26,8 @@ impl Charter {
     }
 
     /// Sets the loss that an automatic failover of `cluster` may have.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_failover_loss(&mut self, cluster: &ClusterId, loss: Loss) {
-        self.set_value(Scope::Cluster(cluster.clone()), FAILOVER_LOSS_RULE, &loss.to_string())
-            .expect("both words are valid by construction");
+        self.set_valid(Scope::Cluster(cluster.clone()), FAILOVER_LOSS_RULE, loss);
     }
 
     /// Returns the loss that `proposal` accepts. Every check of a measured loss compares it with this.

@@ -206,12 +206,6 @@ impl Charter {
         operators.chain(observers.map(|line| &line.key))
     }
 
-    /// Returns the coordinators' keys. A ring of a parsed charter cannot fail: each key occurs
-    /// once.
-    pub fn coordinator_ring(&self) -> KeyRing {
-        ring(self.coordinator.iter())
-    }
-
     /// Returns the operators' keys.
     pub fn operator_ring(&self) -> KeyRing {
         ring(self.operator.iter().map(|line| &line.key))

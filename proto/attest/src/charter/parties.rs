@@ -137,13 +137,12 @@ impl Charter {
 
     /// Makes each failure domain a party.
     pub fn set_parties(&mut self) {
-        self.set_value(Scope::All, PARTIES_RULE, ON).expect("both words are valid by construction");
+        self.set_valid(Scope::All, PARTIES_RULE, ON);
     }
 
     /// Records that `party` owns coordinator `id`.
     pub fn set_party_of_coordinator(&mut self, id: u64, party: &Party) {
-        self.set_value(Scope::All, &format!("{COORDINATOR_PREFIX}{id}"), party.as_str())
-            .expect("both words are valid by construction");
+        self.set_valid(Scope::All, &format!("{COORDINATOR_PREFIX}{id}"), party.as_str());
     }
 
     /// Pins the TLS authority of `party`. Fails if the party's name has more than 53 bytes.

@@ -4,7 +4,6 @@
 //! of each [`Group`] stands for the whole group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Display, Formatter};
 
 use super::electorate::Electorate;
 use super::{Charter, CharterError, ClusterLine, MemberLine};
@@ -28,10 +27,14 @@ pub enum Missing {
 }
 
 /// A warning that the loss of one member or operator would block some decisions.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]
 pub enum CharterWarning {
     /// Remediations of that class in that cluster.
+    #[display(
+        "{cluster}: without {missing} no remediation of class {class} (such as {kind}) can be \
+         approved"
+    )]
     ClassFragile {
         cluster: ClusterId,
         class: Class,
@@ -40,22 +43,8 @@ pub enum CharterWarning {
         missing: Missing,
     },
     /// Changes of the charter.
+    #[display("without operator {missing} the charter can never be changed")]
     CharterFragile { missing: KeyName },
-}
-
-impl Display for CharterWarning {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ClassFragile { cluster, class, kind, missing } => write!(
-                formatter,
-                "{cluster}: without {missing} no remediation of class {class} (such as {kind}) can \
-                 be approved"
-            ),
-            Self::CharterFragile { missing } => {
-                write!(formatter, "without operator {missing} the charter can never be changed")
-            }
-        }
-    }
 }
 
 impl Charter {

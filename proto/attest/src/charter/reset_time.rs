@@ -23,10 +23,8 @@ impl Charter {
     }
 
     /// Sets the `reset-time` line, keeping the `rule` lines in canonical order.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_reset_time(&mut self, time: LogTime) {
-        self.set_value(Scope::All, RULE, &time.to_string())
-            .expect("both words are valid by construction");
+        self.set_valid(Scope::All, RULE, time);
     }
 
     /// Returns a `reset-time` line that would be ignored: it is for one cluster, or has no time.

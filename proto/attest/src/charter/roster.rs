@@ -9,18 +9,18 @@ use crate::text::words;
 /// The value of `ban-cap` that follows the roster (rules version 3): see [`QuorumKind::faults`].
 pub const BAN_CAP_FAULTS: &str = "f";
 
-/// How a guarded system forms its quorum: the charter's `rule <scope> quorum majority|bft|none`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuorumKind {
-    /// More than half of the members.
-    Majority,
-    /// 2f + 1 of 3f + 1 members.
-    Bft,
-    /// The members replicate nothing, and each serves by itself (rules version 5).
-    Independent,
+words! {
+    /// How a guarded system forms its quorum: the charter's `rule <scope> quorum
+    /// majority|bft|none`.
+    pub enum QuorumKind {
+        /// More than half of the members.
+        Majority => "majority",
+        /// 2f + 1 of 3f + 1 members.
+        Bft => "bft",
+        /// The members replicate nothing, and each serves by itself (rules version 5).
+        Independent => "none",
+    }
 }
-
-words!(QuorumKind { Majority => "majority", Bft => "bft", Independent => "none" });
 
 impl QuorumKind {
     /// Returns how many of `voters` members form a quorum.
@@ -60,17 +60,15 @@ impl Charter {
 
     /// States that each cluster whose adapter `is_independent` has no quorum, unless the charter names
     /// one or its rules are too old.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_independent(&mut self, is_independent: impl Fn(&str) -> bool) {
         for line in self.cluster.clone() {
             let is_open = self.is_v5() && self.rule(&line.name, "quorum").is_none();
             if is_open && is_independent(line.adapter.as_str()) {
-                self.set_value(
+                self.set_valid(
                     Scope::Cluster(line.name),
                     "quorum",
                     QuorumKind::Independent.as_str(),
-                )
-                .expect("both words are valid by construction");
+                );
             }
         }
     }

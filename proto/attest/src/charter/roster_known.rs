@@ -17,10 +17,8 @@ impl Charter {
     }
 
     /// Sets the line of `cluster`, keeping the `rule` lines in canonical order.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_roster_known(&mut self, cluster: &ClusterId, index: LeafIndex) {
         let scope = Scope::Cluster(cluster.clone());
-        self.set_value(scope, RULE, &index.to_string())
-            .expect("both words are valid by construction");
+        self.set_valid(scope, RULE, index);
     }
 }

@@ -65,11 +65,9 @@ impl Charter {
     }
 
     /// Sets the `version` line, keeping the `rule` lines in canonical order.
-    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_version(&mut self, version: Version) {
         self.rule.retain(|line| !is_version(&line));
-        self.set_value(Scope::All, VERSION_RULE, &version.to_string())
-            .expect("both words are valid by construction");
+        self.set_valid(Scope::All, VERSION_RULE, version);
     }
 
     /// Lists the lost coordinators for which the amendment to this charter does not wait (rules

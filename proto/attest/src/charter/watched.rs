@@ -16,7 +16,6 @@ impl Charter {
     /// Makes `cluster` watched or armed.
     pub fn set_watched(&mut self, cluster: &ClusterId, is_watched: bool) {
         let mode = if is_watched { WATCHED } else { "armed" };
-        self.set_value(Scope::Cluster(cluster.clone()), MODE_RULE, mode)
-            .expect("both words are valid by construction");
+        self.set_valid(Scope::Cluster(cluster.clone()), MODE_RULE, mode);
     }
 }

@@ -162,6 +162,6 @@ impl FromStr for Approval {
         let read = line.split_once(' ').and_then(|(agent, signature)| {
             Some(Self { agent: agent.parse().ok()?, signature: signature.parse().ok()? })
         });
-        read.ok_or_else(|| UnknownWord { kind: "Approval", word: line.chars().take(64).collect() })
+        read.ok_or_else(|| UnknownWord::new("Approval", line))
     }
 }

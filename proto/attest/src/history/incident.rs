@@ -41,18 +41,21 @@ use crate::operator_statement::Subject;
 use crate::proposal::Proposal;
 use crate::remediation::Kind;
 use crate::shared::Shared;
+use crate::words;
 
-/// The result of an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub enum AttemptEnd {
-    /// Every executor verified the effect.
-    Effective,
-    /// It was executed and changed nothing.
-    Ineffective,
-    /// It failed, was refused by its own precondition, or did harm.
-    Failed,
-    /// Operators abandoned it, because no result arrived in time.
-    Deadline,
+words! {
+    /// The result of an attempt.
+    #[derive(BorshSerialize, BorshDeserialize)]
+    pub enum AttemptEnd {
+        /// Every executor verified the effect.
+        Effective => "effective",
+        /// It was executed and changed nothing.
+        Ineffective => "ineffective",
+        /// It failed, was refused by its own precondition, or did harm.
+        Failed => "failed",
+        /// Operators abandoned it, because no result arrived in time.
+        Deadline => "deadline",
+    }
 }
 
 /// One attempt of an incident.

@@ -45,18 +45,6 @@ pub enum Opener {
     Person,
 }
 
-impl AttemptEnd {
-    /// Returns the name used in playbooks.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Effective => "effective",
-            Self::Ineffective => "ineffective",
-            Self::Failed => "failed",
-            Self::Deadline => "deadline",
-        }
-    }
-}
-
 /// A deadline of an incident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs, reason = "a comment would only repeat the name")]

@@ -65,7 +65,8 @@ macro_rules! digest_of_a_text {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(
-            Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
+            Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize,
+            BorshDeserialize, derive_more::Display,
         )]
         pub struct $name(pub Digest);
 
@@ -81,12 +82,6 @@ macro_rules! digest_of_a_text {
             #[must_use]
             pub const fn digest(&self) -> Digest {
                 self.0
-            }
-        }
-
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.0.fmt(f)
             }
         }
 

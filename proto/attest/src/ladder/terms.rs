@@ -6,6 +6,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use super::{param, read};
 use crate::id::ParamKey;
 use crate::ladder::{RungRefused, Severity};
 use crate::log_time::Span;
@@ -80,7 +81,10 @@ impl Terms {
         let closing = self.closing.iter().map(|check| (CLOSING_PARAM, check.to_string(), None));
         lines.extend(rise.chain(people).chain(closing));
         // None of these values has a blank or is empty, so none is left out.
-        lines.into_iter().filter_map(|(key, value, extra)| param(key, &value, extra)).collect()
+        lines
+            .into_iter()
+            .filter_map(|(key, value, extra)| param(key, &value, extra.as_deref()))
+            .collect()
     }
 }
 
@@ -120,16 +124,4 @@ fn closing(proposal: &Proposal) -> Result<Vec<ParamKey>, RungRefused> {
 fn extra<'p>(key: &'static str, param: &'p Param) -> Result<&'p str, RungRefused> {
     let extra = param.extra.as_ref().map(crate::id::Word::as_str);
     extra.ok_or(RungRefused { param: key, why: "it must have two words" })
-}
-
-fn read<T: std::str::FromStr>(param: &'static str, word: &str) -> Result<T, RungRefused> {
-    word.parse().map_err(|_| RungRefused { param, why: "one of its words is invalid" })
-}
-
-fn param(key: &str, value: &str, extra: Option<String>) -> Option<Param> {
-    let extra = match extra {
-        Some(extra) => Some(extra.parse().ok()?),
-        None => None,
-    };
-    Some(Param { key: key.parse().ok()?, value: value.parse().ok()?, extra })
 }

@@ -12,52 +12,38 @@ use crate::signed::Signed;
 use crate::text::{Statement, TextReader, TextWriter, words};
 use crate::vote::{Veto, Vote, VoteChoice};
 
-/// The reason why a proposal ended.
-#[derive(
-    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
-)]
-#[allow(missing_docs, reason = "a comment would only repeat the name")]
-pub enum VoidCause {
-    /// The remaining votes could no longer approve it.
-    Rejected,
-    Vetoed,
-    Withdrawn,
-    Expired,
-    /// It was no longer needed, or coordinators refused to cosign it because of a newer fact or
-    /// clock skew.
-    Superseded,
-    /// The charter changed.
-    Epoch,
+words! {
+    /// The reason why a proposal ended.
+    #[derive(PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
+    #[allow(missing_docs, reason = "a comment would only repeat the name")]
+    pub enum VoidCause {
+        /// The remaining votes could no longer approve it.
+        Rejected => "rejected",
+        Vetoed => "vetoed",
+        Withdrawn => "withdrawn",
+        Expired => "expired",
+        /// It was no longer needed, or coordinators refused to cosign it because of a newer fact or
+        /// clock skew.
+        Superseded => "superseded",
+        /// The charter changed.
+        Epoch => "epoch",
+    }
 }
 
-words!(VoidCause {
-    Rejected => "rejected",
-    Vetoed => "vetoed",
-    Withdrawn => "withdrawn",
-    Expired => "expired",
-    Superseded => "superseded",
-    Epoch => "epoch",
-});
-
-/// The reason for cancelling a decision that no executor claimed (R17).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CancelCause {
-    /// An executor stopped reporting.
-    ExecutorSilent,
-    /// The decision was automatic, and an operator's proposal needed the slot.
-    OperatorsFirst,
-    /// Its start window ended.
-    Expired,
-    /// Some hosts of a `run` have reported, and it is cancelled only for the rest (rules version 5).
-    RestUnclaimed,
+words! {
+    /// The reason for cancelling a decision that no executor claimed (R17).
+    pub enum CancelCause {
+        /// An executor stopped reporting.
+        ExecutorSilent => "executor-silent",
+        /// The decision was automatic, and an operator's proposal needed the slot.
+        OperatorsFirst => "operators-first",
+        /// Its start window ended.
+        Expired => "expired",
+        /// Some hosts of a `run` have reported, and it is cancelled only for the rest (rules
+        /// version 5).
+        RestUnclaimed => "rest-unclaimed",
+    }
 }
-
-words!(CancelCause {
-    ExecutorSilent => "executor-silent",
-    OperatorsFirst => "operators-first",
-    Expired => "expired",
-    RestUnclaimed => "rest-unclaimed",
-});
 
 impl CancelCause {
     /// Describes the cause and the next step.

@@ -114,7 +114,7 @@ impl FromStr for Extent {
             UNRELATED => Some(Self::Unrelated),
             _ => word.strip_prefix("since:").and_then(|time| time.parse().ok()).map(Self::Since),
         };
-        extent.ok_or_else(|| UnknownWord { kind: "extent", word: word.chars().take(64).collect() })
+        extent.ok_or_else(|| UnknownWord::new("extent", word))
     }
 }
 

@@ -67,29 +67,29 @@ pub fn printable(text: &str, max: usize) -> String {
     if escaped.is_empty() { "-".to_owned() } else { escaped }
 }
 
-/// The occasion of a preflight.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Purpose {
-    /// The proposal is not open. This preflight never counts for a decision.
-    DryRun,
-    /// The proposal is open.
-    Opened,
+words! {
+    /// The occasion of a preflight.
+    #[derive(PartialOrd, Ord)]
+    pub enum Purpose {
+        /// The proposal is not open. This preflight never counts for a decision.
+        DryRun => "dry-run",
+        /// The proposal is open.
+        Opened => "opened",
+    }
 }
 
-words!(Purpose { DryRun => "dry-run", Opened => "opened" });
-
-/// The result of one check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum CheckResult {
-    /// The condition does not hold.
-    Failed,
-    /// The condition could not be measured.
-    Unknown,
-    /// The condition holds.
-    Passed,
+words! {
+    /// The result of one check.
+    #[derive(PartialOrd, Ord)]
+    pub enum CheckResult {
+        /// The condition does not hold.
+        Failed => "failed",
+        /// The condition could not be measured.
+        Unknown => "unknown",
+        /// The condition holds.
+        Passed => "passed",
+    }
 }
-
-words!(CheckResult { Failed => "failed", Unknown => "unknown", Passed => "passed" });
 
 /// `check <result> <name> <fact>`: one precondition, as measured.
 #[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]

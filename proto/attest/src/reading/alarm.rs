@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt::{self, Display, Formatter};
 
 use crate::id::{MemberId, Word};
 use crate::log_time::LogTime;
@@ -15,31 +14,31 @@ pub(super) const ALARMS_MAX: usize = 8;
 const TEXT_BYTES_MAX: usize = 600;
 const UNKNOWN: &str = "unknown";
 
-/// The condition that an alarm reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum AlarmKind {
-    /// The cluster makes no progress although some is due.
-    Stalled,
-    /// One key signed two conflicting votes.
-    DoubleSign,
-    /// One key signed two proposals for one height and view. A restarted honest primary does that too.
-    DoubleProposal,
+words! {
+    /// The condition that an alarm reports.
+    #[derive(PartialOrd, Ord)]
+    pub enum AlarmKind {
+        /// The cluster makes no progress although some is due.
+        Stalled => "stalled",
+        /// One key signed two conflicting votes.
+        DoubleSign => "double-sign",
+        /// One key signed two proposals for one height and view. A restarted honest primary does
+        /// that too.
+        DoubleProposal => "double-proposal",
+    }
 }
 
-words!(AlarmKind {
-    Stalled => "stalled",
-    DoubleSign => "double-sign",
-    DoubleProposal => "double-proposal",
-});
-
 /// The subject of an alarm. Agents that report the same thing must name it alike.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum AlarmSubject {
     /// The whole cluster.
+    #[display("cluster")]
     Cluster,
     /// A member of the charter.
+    #[display("member:{_0}")]
     Member(MemberId),
     /// A validator outside the charter, by its key or address.
+    #[display("validator:{_0}")]
     Validator(Word),
 }
 
@@ -54,19 +53,10 @@ impl AlarmSubject {
     }
 }
 
-impl Display for AlarmSubject {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster => formatter.write_str("cluster"),
-            Self::Member(member) => write!(formatter, "member:{member}"),
-            Self::Validator(key) => write!(formatter, "validator:{key}"),
-        }
-    }
-}
-
 /// One agent's alarm. It lasts for as long as the readings of the running member repeat it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "kind and subject are described by their types")]
+#[display("{kind} {subject} {} {text}", or_word(self.since.as_ref(), UNKNOWN))]
 pub struct Alarm {
     pub kind: AlarmKind,
     pub subject: AlarmSubject,
@@ -95,13 +85,6 @@ impl Alarm {
             since: unless(UNKNOWN, words.next()?)?,
             text: printable(words.next()?, TEXT_BYTES_MAX),
         })
-    }
-}
-
-impl Display for Alarm {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        let Self { kind, subject, since, text } = self;
-        write!(formatter, "{kind} {subject} {} {text}", or_word(since.as_ref(), UNKNOWN))
     }
 }
 

@@ -8,31 +8,23 @@ use crate::log_time::LogTime;
 use crate::shell;
 use crate::text::words;
 
-/// The state of a member, as its own agent sees it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberCondition {
-    /// It does its part.
-    Participating,
-    /// It answers, even if with an error, or works on its disk.
-    Alive,
-    /// A person has stopped it, or holds it.
-    Stopped,
-    /// A start would fail until the cause has passed.
-    CannotStart,
-    /// It has ended unasked.
-    Crashed,
-    /// It runs with no answer and no progress, or gives an answer that is listed as fatal.
-    Hung,
+words! {
+    /// The state of a member, as its own agent sees it.
+    pub enum MemberCondition {
+        /// It does its part.
+        Participating => "participating",
+        /// It answers, even if with an error, or works on its disk.
+        Alive => "alive",
+        /// A person has stopped it, or holds it.
+        Stopped => "stopped",
+        /// A start would fail until the cause has passed.
+        CannotStart => "cannot-start",
+        /// It has ended unasked.
+        Crashed => "crashed",
+        /// It runs with no answer and no progress, or gives an answer that is listed as fatal.
+        Hung => "hung",
+    }
 }
-
-words!(MemberCondition {
-    Participating => "participating",
-    Alive => "alive",
-    Stopped => "stopped",
-    CannotStart => "cannot-start",
-    Crashed => "crashed",
-    Hung => "hung",
-});
 
 /// The causes that Quorate finds on any system. A system adds words of its own.
 pub mod cause {

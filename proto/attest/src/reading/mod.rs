@@ -17,7 +17,6 @@ mod unsaved;
 mod verdict;
 pub mod weigh;
 
-use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
 pub use self::alarm::{Alarm, AlarmKind, AlarmSubject, ClusterAlarm};
@@ -33,22 +32,22 @@ use crate::text::{UnknownWord, words};
 /// Most forks of one reading.
 pub const FORKS_MAX: usize = 16;
 
-/// A member's part in accepting writes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Role {
-    /// A primary, a leader or an active signer. A cluster has at most one.
-    Writer,
-    /// It copies the writer's data, or is a spare.
-    Follower,
-    /// The system has no single writer.
-    NotApplicable,
+words! {
+    /// A member's part in accepting writes.
+    pub enum Role {
+        /// A primary, a leader or an active signer. A cluster has at most one.
+        Writer => "writer",
+        /// It copies the writer's data, or is a spare.
+        Follower => "follower",
+        /// The system has no single writer.
+        NotApplicable => "none",
+    }
 }
 
-words!(Role { Writer => "writer", Follower => "follower", NotApplicable => "none" });
-
 /// An earlier history, and the last position that the data shares with it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the type's description names the fields")]
+#[display("{history} {position}")]
 pub struct Fork {
     pub history: Word,
     pub position: u64,
@@ -61,26 +60,21 @@ impl Fork {
     }
 }
 
-impl Display for Fork {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {}", self.history, self.position)
-    }
-}
-
 impl FromStr for Fork {
     type Err = UnknownWord;
 
     fn from_str(line: &str) -> Result<Self, UnknownWord> {
         let words = line.split_once(' ');
         let fork = words.and_then(|(id, at)| Some(Self::new(id.parse().ok()?, at.parse().ok()?)));
-        fork.ok_or_else(|| UnknownWord { kind: "fork", word: line.chars().take(64).collect() })
+        fork.ok_or_else(|| UnknownWord::new("fork", line))
     }
 }
 
 /// Positions of a history that add no data, because the system counts pings too: the data at `to` is
 /// that at `from`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 #[allow(missing_docs, reason = "the type's description names the fields")]
+#[display("{history} {from} {to}")]
 pub struct Gap {
     pub history: Word,
     pub from: u64,
@@ -97,12 +91,6 @@ impl Gap {
         let (start, to) = line.rsplit_once(' ')?;
         let Fork { history, position } = start.parse().ok()?;
         Some(Self::new(history, position, to.parse().ok()?))
-    }
-}
-
-impl Display for Gap {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} {} {}", self.history, self.from, self.to)
     }
 }
 

@@ -16,18 +16,17 @@ pub const FRESH: Span = Span::from_secs(15);
 
 const UNKNOWN: &str = "unknown";
 
-/// The origin of a reading's role, history and position.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Source {
-    /// The running member.
-    Running,
-    /// The disk of a member that is still stopped.
-    Disk,
-    /// The agent's memory of an earlier reading. The member may have moved on since.
-    Memory,
+words! {
+    /// The origin of a reading's role, history and position.
+    pub enum Source {
+        /// The running member.
+        Running => "running",
+        /// The disk of a member that is still stopped.
+        Disk => "disk",
+        /// The agent's memory of an earlier reading. The member may have moved on since.
+        Memory => "memory",
+    }
 }
-
-words!(Source { Running => "running", Disk => "disk", Memory => "memory" });
 
 /// `quorate-reading/v1`: an agent's reading of its own member. Never a leaf, and never replicated.
 ///

@@ -3,10 +3,9 @@
 //! A signed note has only a text for its problem. These begin with fixed sentences, which stored notes
 //! hold too.
 
-use std::fmt::{self, Display, Formatter};
-
 /// A problem that a signed reading states. `Display` writes its sentence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{}", self.sentence())]
 pub enum ReadingProblem {
     /// The member has stopped, and its disk is not read yet. A reader that may write awaits a request.
     Pending,
@@ -40,12 +39,6 @@ impl ReadingProblem {
             Self::NotAdded => "it has not been added",
             Self::Emptied => "a restart has emptied",
         }
-    }
-}
-
-impl Display for ReadingProblem {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.sentence())
     }
 }
 

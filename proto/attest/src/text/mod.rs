@@ -20,7 +20,7 @@ pub use writer::TextWriter;
 use crate::id::{Digest, Sentence};
 use crate::redact;
 pub use crate::word::UnknownWord;
-pub(crate) use crate::word::words;
+pub(crate) use crate::words;
 
 /// Longest line of a statement, without its line feed. A reason has its own limit.
 pub const LINE_BYTES_MAX: usize = 1_024;

@@ -9,7 +9,7 @@ use quorate_attest::shell::{self, Command, quorate};
 
 use super::Renderer;
 use crate::names::{last, short};
-use crate::planner::step::{Declare, LeftOut, Operation, StopEvidence, Symptom};
+use crate::planner::step::{Declare, Operation, StopEvidence, Symptom};
 
 /// The path of an agent's configuration, as the packages install it.
 pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
@@ -41,13 +41,6 @@ impl Display for Symptom {
             Self::Idle => "does not participate",
             Self::WrongData => "wrong data",
         })
-    }
-}
-
-/// Writes the value of `--dead` or `--fenced`.
-impl Display for LeftOut {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        write!(out, "{}={}", self.member, self.evidence)
     }
 }
 

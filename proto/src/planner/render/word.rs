@@ -1,7 +1,7 @@
 //! The stable words by which JSON names the parts of a step.
 
 use crate::planner::reason::Caution;
-use crate::planner::step::{Operation, When};
+use crate::planner::step::Operation;
 
 impl Operation {
     /// Returns the word for scripts.
@@ -36,27 +36,6 @@ impl Operation {
             Self::Upgrade => "upgrade",
             Self::Collect => "collect",
             Self::PermitHosts => "permit-hosts",
-        }
-    }
-}
-
-impl When {
-    /// Returns the word for scripts.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Now => "now",
-            Self::IfDataIntact => "if-data-intact",
-            Self::IfDataLost => "if-data-lost",
-            Self::IfDataRestored => "if-data-restored",
-            Self::IfHung => "if-hung",
-            Self::IfHostReturns => "if-host-returns",
-            Self::IfHostLost => "if-host-lost",
-            Self::IfRemoved => "if-removed",
-            Self::AfterRelease => "after-release",
-            Self::AfterRepair => "after-repair",
-            Self::AfterDataMoved => "after-data-moved",
-            Self::AfterElection => "after-election",
-            Self::Otherwise => "otherwise",
         }
     }
 }

@@ -8,6 +8,7 @@ use quorate_attest::certificate::CertificateRefused;
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::id::{KeyName, Nonce};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::note::KeyRing;
 use quorate_attest::preflight::{self, Check, CheckResult, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::{Cause, Refusal};
@@ -338,7 +339,8 @@ impl Stage {
 
     /// Waits until each of these has signed a refusal of the leaf, for this cause.
     pub(crate) async fn refused(&self, leaf: u64, cause: Cause, by: &[u64]) {
-        let ring = self.deployment.charter.statement.coordinator_ring();
+        let coordinators = self.deployment.charter.statement.coordinator.clone();
+        let ring = KeyRing::new(coordinators).expect("distinct keys");
         let expected: BTreeSet<KeyName> = by.iter().map(|id| self.name(*id)).collect();
         let found = wait::until_or(WITHIN, || async {
             let mut signers = BTreeMap::new();

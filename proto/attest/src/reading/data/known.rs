@@ -12,19 +12,19 @@ use crate::text::words;
 /// A member may participate below its mark for this long while it replays its log.
 pub(super) const REPLAY: Span = Span::from_secs(10);
 
-/// The way in which a member with wrong data could displace a better copy.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Replication {
-    /// It votes in a majority.
-    #[default]
-    Quorum,
-    /// It starts as the primary.
-    Primary,
-    /// It cannot, or its readings do not show wrong data. No start waits.
-    Unguarded,
+words! {
+    /// The way in which a member with wrong data could displace a better copy.
+    #[derive(Default)]
+    pub enum Replication {
+        /// It votes in a majority.
+        #[default]
+        Quorum => "quorum",
+        /// It starts as the primary.
+        Primary => "primary",
+        /// It cannot, or its readings do not show wrong data. No start waits.
+        Unguarded => "unguarded",
+    }
 }
-
-words!(Replication { Quorum => "quorum", Primary => "primary", Unguarded => "unguarded" });
 
 /// The record that a member's data was found emptied, rolled back or foreign.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,28 +22,21 @@ pub fn stranger(data: &Reading) -> Option<&str> {
 /// A member that is not the writer may trail, or believe in a lost leader, for this long.
 const TRAIL: Span = Span::from_secs(15);
 
-/// The state of a member's data, compared with the memory of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiskClass {
-    /// It is of the cluster's history, however far it lags.
-    Intact,
-    /// It is below a position that it had committed and flushed.
-    RolledBack,
-    /// It holds no data.
-    Emptied,
-    /// It is of another history.
-    Foreign,
-    /// It could not be read.
-    Unread,
+words! {
+    /// The state of a member's data, compared with the memory of it.
+    pub enum DiskClass {
+        /// It is of the cluster's history, however far it lags.
+        Intact => "intact",
+        /// It is below a position that it had committed and flushed.
+        RolledBack => "rolled-back",
+        /// It holds no data.
+        Emptied => "emptied",
+        /// It is of another history.
+        Foreign => "foreign",
+        /// It could not be read.
+        Unread => "unread",
+    }
 }
-
-words!(DiskClass {
-    Intact => "intact",
-    RolledBack => "rolled-back",
-    Emptied => "emptied",
-    Foreign => "foreign",
-    Unread => "unread",
-});
 
 /// The incarnation and number of a decision on a member's data. The default precedes all decisions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

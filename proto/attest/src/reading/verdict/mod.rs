@@ -25,81 +25,58 @@ use crate::text::words;
 /// A writer that was replaced notices that within this time.
 const HANDOVER: Span = Span::from_secs(3);
 
-/// Whether a cluster does its work.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ServiceState {
-    /// Fresh evidence shows that it serves, and that every member works.
-    Serving,
-    /// It serves, or is expected to within seconds, but a member is out or in doubt, or a halt is in force.
-    Degraded,
-    /// It takes no writes or makes no progress, or it is split.
-    NotServing,
-    /// The agents report too little to tell.
-    Unknown,
+words! {
+    /// Whether a cluster does its work.
+    pub enum ServiceState {
+        /// Fresh evidence shows that it serves, and that every member works.
+        Serving => "serving",
+        /// It serves, or is expected to within seconds, but a member is out or in doubt, or a halt
+        /// is in force.
+        Degraded => "degraded",
+        /// It takes no writes or makes no progress, or it is split.
+        NotServing => "not-serving",
+        /// The agents report too little to tell.
+        Unknown => "unknown",
+    }
 }
 
-words!(ServiceState {
-    Serving => "serving",
-    Degraded => "degraded",
-    NotServing => "not-serving",
-    Unknown => "unknown",
-});
-
-/// The reason why a cluster does not simply serve.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Cause {
-    /// Too few members are left.
-    QuorumLost,
-    /// The only writer is stopped, or does not answer.
-    PrimaryLost,
-    /// No member takes writes.
-    NoWrites,
-    /// An agent reports that progress is overdue.
-    Stalled,
-    /// Several members write, each as the only one; or a member that is shut out does, or has.
-    TwoWriters,
-    /// No member serves, and the system needs one of them to start alone.
-    ColdStart,
-    /// Nothing shows that it has ever run.
-    NotStarted,
-    /// A halt or quiesce is in force, or the members have reached a planned halt.
-    Halted,
-    /// A member does not do its part.
-    MemberMissing,
-    /// No member has served for a few seconds, as in an election.
-    Electing,
-    /// No agent checks in; among hosts that guard no system, at least one does not.
-    AgentsSilent,
-    /// The agents have not been heard yet, or cannot tell.
-    NoReports,
-    /// A member serves emptied, rolled-back or foreign data, or the cluster has lost data.
-    WrongData,
-    /// The members run, but refuse their agents' logins.
-    LoginRefused,
-    /// The sender of a page reaches only a minority, and cannot tell whether the others serve.
-    Unreachable,
-    /// No failure is known, but nothing shows that a member works, or that the cluster serves.
-    Unconfirmed,
+words! {
+    /// The reason why a cluster does not simply serve.
+    pub enum Cause {
+        /// Too few members are left.
+        QuorumLost => "quorum-lost",
+        /// The only writer is stopped, or does not answer.
+        PrimaryLost => "primary-lost",
+        /// No member takes writes.
+        NoWrites => "no-writes",
+        /// An agent reports that progress is overdue.
+        Stalled => "stalled",
+        /// Several members write, each as the only one; or a member that is shut out does, or has.
+        TwoWriters => "two-writers",
+        /// No member serves, and the system needs one of them to start alone.
+        ColdStart => "cold-start",
+        /// Nothing shows that it has ever run.
+        NotStarted => "not-started",
+        /// A halt or quiesce is in force, or the members have reached a planned halt.
+        Halted => "halted",
+        /// A member does not do its part.
+        MemberMissing => "member-missing",
+        /// No member has served for a few seconds, as in an election.
+        Electing => "electing",
+        /// No agent checks in; among hosts that guard no system, at least one does not.
+        AgentsSilent => "agents-silent",
+        /// The agents have not been heard yet, or cannot tell.
+        NoReports => "no-reports",
+        /// A member serves emptied, rolled-back or foreign data, or the cluster has lost data.
+        WrongData => "wrong-data",
+        /// The members run, but refuse their agents' logins.
+        LoginRefused => "login-refused",
+        /// The sender of a page reaches only a minority, and cannot tell whether the others serve.
+        Unreachable => "unreachable",
+        /// No failure is known, but nothing shows that a member works, or that the cluster serves.
+        Unconfirmed => "unconfirmed",
+    }
 }
-
-words!(Cause {
-    QuorumLost => "quorum-lost",
-    PrimaryLost => "primary-lost",
-    NoWrites => "no-writes",
-    Stalled => "stalled",
-    TwoWriters => "two-writers",
-    ColdStart => "cold-start",
-    NotStarted => "not-started",
-    Halted => "halted",
-    MemberMissing => "member-missing",
-    Electing => "electing",
-    AgentsSilent => "agents-silent",
-    NoReports => "no-reports",
-    WrongData => "wrong-data",
-    LoginRefused => "login-refused",
-    Unreachable => "unreachable",
-    Unconfirmed => "unconfirmed",
-});
 
 /// The state of one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
