@@ -17,7 +17,7 @@ use quorate_attest::key::CosignSigner;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::signed::Signed;
 use quorate_platform::key_file;
-use quorate_store::solo::Solo;
+use quorate_rig::solo::Solo;
 use quorate_store::{
     Disk, HeadRequest, Leaves, OpenOptions, PeerNode, Proposed, Reply, SignOnce, Store, StoreFile,
     StoreGuard, WriterMode,

@@ -15,7 +15,7 @@ use quorate_bench::fill::{Replica, fill};
 use quorate_bench::history::Pace;
 use quorate_bench::world::{NETWORK, World, fixed_secret};
 use quorate_platform::key_file;
-use quorate_store::solo::Solo;
+use quorate_rig::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 
 const DECISIONS: u64 = 50;

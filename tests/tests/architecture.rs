@@ -139,7 +139,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "coordinator/store/src",
         "runtime disk types codec fault table writer leaves raft_log snapshot state_machine \
-         sign_once store offline solo",
+         sign_once store offline",
     ),
     (
         "node/src",

@@ -22,8 +22,6 @@ mod raft_log;
 pub mod runtime;
 pub mod sign_once;
 pub mod snapshot;
-#[cfg(feature = "solo")]
-pub mod solo;
 pub mod state_machine;
 pub mod store;
 mod table;

@@ -15,7 +15,7 @@ use quorate_attest::remediation::Kind;
 use quorate_node::journal::{
     ArmedUndo, Entry, Journal, JournalError, JournalFault, Phase, Pinned, Tombstone,
 };
-use quorate_store::disk::torn::{Chance, EIO, ENOSPC, Replay, Tape, TornDisk};
+use quorate_rig::torn::{Chance, EIO, ENOSPC, Replay, Tape, TornDisk};
 
 const FILE: &str = "journal.redb";
 /// How much of what was not synced a power loss keeps, in percent.

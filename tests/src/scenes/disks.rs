@@ -15,9 +15,9 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_coordinator::signer::verify::{Pinned, SavedState, StateKey, Verifier};
 use quorate_core::{Body, Command};
+use quorate_rig::solo::Solo;
+use quorate_rig::torn::{Chance, TornDisk};
 use quorate_store::disk::SimulatedDisk;
-use quorate_store::disk::torn::{Chance, TornDisk};
-use quorate_store::solo::Solo;
 use quorate_store::{
     Disk, HeadRequest, Leaves, MachineHandle, OpenOptions, PeerNode, Proposed, SignOnce, Store,
     StoreFile, StoreGuard, WriterMode,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_coordinator::Coordinator;
 use quorate_coordinator::signer::SignerHandle;
-use quorate_store::disk::torn::TornDisk;
+use quorate_rig::torn::TornDisk;
 use quorate_store::{Disk, Store};
 use tokio::sync::watch;
 use turmoil::Sim;

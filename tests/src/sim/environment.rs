@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use quorate_coordinator::runtime::clock::Clock;
 use quorate_coordinator::runtime::environment::{Environment, Listener, Storage};
 use quorate_proto::client::{Dial, Io};
-use quorate_store::disk::torn::TornDisk;
+use quorate_rig::torn::TornDisk;
 use tokio::sync::watch;
 use turmoil::net::{TcpListener, TcpStream};
 

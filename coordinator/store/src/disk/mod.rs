@@ -5,8 +5,6 @@
 
 pub mod fsync;
 pub mod quota;
-#[cfg(feature = "torn-disk")]
-pub mod torn;
 
 use std::fmt;
 use std::io;

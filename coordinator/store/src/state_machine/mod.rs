@@ -35,7 +35,8 @@ const COPY_BYTES_MAX: usize = 4 << 20;
 
 /// openraft's state machine.
 pub struct StateMachine {
-    pub(crate) handle: MachineHandle,
+    /// The way to the task that owns the state.
+    pub handle: MachineHandle,
     pub(crate) leaves: Leaves,
     pub(crate) database: Weak<Database>,
     pub(crate) leaf_writer: WriterHandle<LeafOperation>,

@@ -84,7 +84,8 @@ impl MachineHandle {
         self.alarms.subscribe()
     }
 
-    pub(crate) async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Reply>, Arc<Fault>> {
+    /// Applies committed entries. Only the owner of the Raft log may call it.
+    pub async fn apply(&self, entries: Vec<Entry>) -> Result<Vec<Reply>, Arc<Fault>> {
         self.fault.check()?;
         self.ask(|done| Message::Apply { entries, done }).await?
     }
@@ -98,9 +99,8 @@ impl MachineHandle {
         self.ask(|done| Message::Install { restored, done }).await
     }
 
-    pub(crate) async fn applied_state(
-        &self,
-    ) -> Result<(Option<LogId>, StoredMembership), Arc<Fault>> {
+    /// Returns the last applied entry and the membership at that entry.
+    pub async fn applied_state(&self) -> Result<(Option<LogId>, StoredMembership), Arc<Fault>> {
         self.ask(Message::Applied).await
     }
 

@@ -3,8 +3,8 @@ use crate::support::{entry, found, history, pause};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::vote::{RaftLeaderId, RaftVote};
 use quorate_core::MachineVersion;
+use quorate_rig::torn::Chance;
 use quorate_store::codec::{self, CodecError, NUMBER_MAX, StreamAppendAnswer};
-use quorate_store::disk::torn::Chance;
 use quorate_store::{
     Entry, EntryPayload, LeaderId, LogId, Proposed, SnapshotChunk, TypeConfig, Vote,
 };

@@ -11,7 +11,7 @@ use openraft::storage::{
 };
 use openraft::type_config::TypeConfigExt;
 use openraft::vote::{RaftLeaderId, RaftVote};
-use quorate_store::disk::torn::{Chance, TornDisk};
+use quorate_rig::torn::{Chance, TornDisk};
 use quorate_store::{
     Disk, Entry, EntryPayload, Fault, LeaderId, LogId, LogStore, Membership, PeerNode, Store,
     TypeConfig, Vote,

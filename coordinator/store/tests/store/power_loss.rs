@@ -12,7 +12,7 @@ mod life;
 
 use std::sync::Arc;
 
-use quorate_store::disk::torn::{Chance, Replay, Tape, TornDisk};
+use quorate_rig::torn::{Chance, Replay, Tape, TornDisk};
 use quorate_store::{Disk, Store};
 
 use self::found::{ExpectedStates, Loss, options, recover};

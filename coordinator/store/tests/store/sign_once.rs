@@ -10,7 +10,7 @@ use quorate_attest::log_time::CosignTime;
 use quorate_attest::merkle::{Hash, leaf_hash, root_at};
 use quorate_attest::number::{DecisionNumber, Epoch, LeafIndex, TreeSize};
 use quorate_attest::refusal::{Cause, Refusal};
-use quorate_store::disk::torn::{Chance, TornDisk};
+use quorate_rig::torn::{Chance, TornDisk};
 use quorate_store::{Disk, HeadRequest, SignRefused, Store, StoreFile};
 
 fn time(seconds: u64) -> CosignTime {

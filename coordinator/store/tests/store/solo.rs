@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use crate::support::{NODE, close, fresh, reopen, state_hash};
 use openraft::StorageHelper;
-use quorate_store::solo::Solo;
+use quorate_rig::solo::Solo;
 use quorate_store::{PeerNode, Proposed, Reply, Store, Vote};
 
 fn roster() -> BTreeMap<u64, PeerNode> {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorate_store::disk::torn::Chance;
+use quorate_rig::torn::Chance;
 use turmoil::Sim;
 
 use super::super::genesis::{MEMBERS, host};

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_coordinator::Coordinator;
 use quorate_coordinator::runtime::environment::{Environment, Storage};
+use quorate_rig::torn::TornDisk;
 use quorate_store::disk::SimulatedDisk;
-use quorate_store::disk::torn::TornDisk;
 use quorate_store::{Disk, Store, StoreFile};
 use redb::StorageBackend;
 use redb::backends::FileBackend;

@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_store::disk::torn::TornDisk;
+use quorate_rig::torn::TornDisk;
 use turmoil::Sim;
 
 use self::cast::{Cast, agent};

@@ -15,7 +15,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Vote, VoteChoice};
 use quorate_core::Body;
-use quorate_store::disk::torn::Chance;
+use quorate_rig::torn::Chance;
 use tokio::time::{Instant, sleep};
 
 use super::Run;

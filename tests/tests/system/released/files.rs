@@ -12,7 +12,7 @@ use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
 use quorate_node::voter::vote::{Guard, GuardError};
 use quorate_platform::key_file;
-use quorate_store::solo::Solo;
+use quorate_rig::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 
 use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash, released_hash};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_rig::torn::{Chance, EIO, ENOSPC, TornDisk};
 use quorate_store::StoreFile;
-use quorate_store::disk::torn::{Chance, EIO, ENOSPC, TornDisk};
 
 use super::found::{ExpectedStates, Loss, recover};
 use super::life::{RecoveredModel, StoreStopped, Workload, WriteHistory};

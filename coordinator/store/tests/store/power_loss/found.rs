@@ -8,7 +8,7 @@ use openraft::StorageHelper;
 use openraft::storage::RaftStateMachine;
 use quorate_attest::id::Digest;
 use quorate_core::Machine;
-use quorate_store::disk::torn::TornDisk;
+use quorate_rig::torn::TornDisk;
 use quorate_store::{Disk, Entry, EntryPayload, LogId, OpenOptions, Store, WriterMode};
 use tokio::sync::watch;
 

@@ -1,5 +1,5 @@
 //! A single replica driven without Raft, to create data directories with a known history for
-//! benchmarks and tests. Compiled only with the feature `solo`.
+//! benchmarks and tests.
 //!
 //! It appends, commits, applies, snapshots and purges in Raft's order, so its files look as if it
 //! had followed one leader.
@@ -12,13 +12,9 @@ use openraft::storage::{
     IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
 };
 use openraft::type_config::TypeConfigExt;
-
-use crate::fault::to_io;
-use crate::raft_log::LogStore;
-use crate::snapshot::SnapshotHeader;
-use crate::state_machine::StateMachine;
-use crate::types::{
-    Entry, EntryPayload, LogId, Membership, NodeId, PeerNode, Proposed, Reply, TypeConfig, Vote,
+use quorate_store::{
+    Entry, EntryPayload, LogId, LogStore, Membership, NodeId, PeerNode, Proposed, Reply,
+    SnapshotHeader, StateMachine, TypeConfig, Vote,
 };
 
 /// The only term.
@@ -75,10 +71,10 @@ impl Solo {
         let state = log.get_log_state().await?;
         let last = state.last_log_id.ok_or_else(|| io::Error::other("the store is pristine"))?;
         StorageHelper::new(&mut log, &mut state_machine).with_id(id).get_initial_state().await?;
-        let applied = state_machine.handle.applied_state().await.map_err(|fault| to_io(&fault))?.0;
+        let applied = state_machine.handle.applied_state().await.map_err(io::Error::other)?.0;
         let next = applied.map_or(0, |applied| applied.index + 1);
         let rest = log.get_log_reader().await.try_get_log_entries(next..=last.index).await?;
-        state_machine.handle.apply(rest).await.map_err(|fault| to_io(&fault))?;
+        state_machine.handle.apply(rest).await.map_err(io::Error::other)?;
         Ok(Self { log, state_machine, last })
     }
 
@@ -128,6 +124,6 @@ impl Solo {
         flushed.await.map_err(io::Error::other)??;
         self.log.save_committed(Some(last)).await?;
         self.last = last;
-        self.state_machine.handle.apply(entries).await.map_err(|fault| to_io(&fault))
+        self.state_machine.handle.apply(entries).await.map_err(io::Error::other)
     }
 }

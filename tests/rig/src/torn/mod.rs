@@ -1,4 +1,4 @@
-//! A fake disk that loses and tears unsynced writes. For tests and the simulation only.
+//! A fake disk that loses and tears unsynced writes.
 //!
 //! A power loss keeps a random subset of the unsynced sectors, and invalidates old handles so that
 //! redb's `Drop` cannot flush. Files have names, so the disk can hold a coordinator's files (as a
@@ -25,12 +25,12 @@ use std::sync::Arc;
 )]
 use std::sync::Mutex;
 
+use quorate_store::disk::{SimulatedDisk, StoreFile};
 use redb::{BackendError, StorageBackend};
 
 pub use self::chance::Chance;
 use self::image::{Image, UnsyncedWrite};
 pub use self::tape::{Replay, Tape};
-use crate::disk::{SimulatedDisk, StoreFile};
 
 /// "Input/output error".
 pub const EIO: i32 = 5;
