@@ -217,9 +217,9 @@ pub(crate) const VERIFICATIONS_WAITING_MAX: usize = 512;
 /// Concurrent checks per CPU. With only one, the CPU would idle between checks.
 const RUNNING_PER_PROCESSOR: usize = 4;
 
-impl Verifiers {
+impl Default for Verifiers {
     /// Creates a pool sized for this host.
-    pub fn new() -> Self {
+    fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(2, |count| count.get().max(2));
         let running = processors * RUNNING_PER_PROCESSOR;
         Self {
@@ -227,7 +227,9 @@ impl Verifiers {
             running: Arc::new(Semaphore::new(running)),
         }
     }
+}
 
+impl Verifiers {
     /// Runs a check off the runtime's threads.
     pub async fn run<T: Send + 'static>(
         &self,
@@ -247,12 +249,6 @@ impl Verifiers {
             check()
         });
         checked.await.map_err(|error| Status::internal(error.to_string()))
-    }
-}
-
-impl Default for Verifiers {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -23,14 +23,17 @@ use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
-use quorate_platform::blocking;
+use quorate_platform::{blocking, task::boxed, tls::TlsMaterial};
 use quorate_store::Fault;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::{
-    authorities::Authorities, files::Files, peers::PeerTasks, replica::Replica,
-    serve::ListenerGroup,
+    authorities::Authorities,
+    files::Files,
+    peers::PeerTasks,
+    replica::Replica,
+    serve::{ListenerGroup, Servers},
 };
 pub use self::{
     check::{CheckError, inspect},
@@ -40,7 +43,7 @@ pub use self::{
 };
 use crate::{
     admission::{AdmissionLayer, Verifiers, Watches},
-    api::grpc::{Context, feed::Feed},
+    api::grpc::{Context, feed::Feed, incidents::LastSearch},
     notify::{self, Notifier},
     replica::{
         authority,
@@ -52,14 +55,25 @@ use crate::{
         config::Config,
         environment::{Environment, Listener, Systems},
     },
-    signer::{self, SignerHandle, exchange},
+    signer::{self, exchange},
     storage::{
         catalog::{self, Catalog},
         records::Records,
         rolled_back,
         store_watch::StoreWatch,
     },
-    tasks::{handover::probe::Prober, ignored, leader, readings::HeldReadings},
+    tasks::{
+        activity::Activity,
+        alarms,
+        handover::{self, probe::Prober},
+        hosts, ignored, leader,
+        presence::Presence,
+        readings::HeldReadings,
+        relay::Relay,
+        restrictions::Restrictions,
+        timers,
+        verdicts::Verdicts,
+    },
     telemetry,
 };
 
@@ -104,42 +118,20 @@ impl Coordinator {
             let files = Files::load(&config)?;
             rolled_back::check(&config.data_dir)
                 .map_err(|source| io_error("an earlier run found a rollback".to_owned(), source))?;
-            assemble(config, environment, files, notify).await.map(Opened)
+            assemble(config, environment, files, notify).await
         })
     }
 }
 
 /// A coordinator that listens, but does not take part in Raft yet.
-pub struct Opened(Components);
-
-impl Opened {
-    /// Waits until enough peers have answered the check for a disk rollback, then runs Raft.
-    pub fn join(self) -> BoxFuture<'static, Result<Running, StartError>> {
-        Box::pin(self.0.begin())
-    }
-}
-
-/// Everything that exists before Raft runs.
-struct Components {
+pub struct Opened {
     config: Config,
     files: Files,
     replica: Replica,
-    signer: SignerHandle,
-    readings: HeldReadings,
-    served: Servers,
+    servers: Servers,
     raft_gate: watch::Sender<bool>,
     stop: CancellationToken,
     tasks: TaskTracker,
-}
-
-/// The listeners, and what the services behind them share with the rest.
-struct Servers {
-    clients: ListenerGroup,
-    peers: ListenerGroup,
-    addresses: Addresses,
-    readiness: Readiness,
-    news: Arc<Notify>,
-    notifier: Notifier,
 }
 
 async fn assemble(
@@ -147,7 +139,7 @@ async fn assemble(
     environment: Environment,
     files: Files,
     notify: notify::Settings,
-) -> Result<Components, StartError> {
+) -> Result<Opened, StartError> {
     let replica = Replica::build(&config, &environment, &files).await?;
     // Before any listener: no peer is accepted by a charter older than the one on this disk.
     let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
@@ -174,7 +166,7 @@ async fn assemble(
     let state_key = Some(files.state_key.clone());
     let signer = signer::start_resuming(signer_parts, state_key, stop.clone()).await?;
     signer.hosts().follow(&charter);
-    let verifiers = Verifiers::new();
+    let verifiers = Verifiers::default();
     let server = RaftServer::new(
         replica.handle.clone(),
         skew_check,
@@ -183,146 +175,111 @@ async fn assemble(
         verifiers.clone(),
     );
     let readings = HeldReadings::load(&config.data_dir, &charter);
-    let serving = ServerInputs {
-        readings: &readings,
+    let (handle, data_dir) = (&replica.handle, &config.data_dir);
+    let unreadable = |source| io_error(data_dir.display().to_string(), source);
+    let clients = ListenerGroup::default();
+    let place = config.peers.keys().take_while(|id| **id != handle.own()).count();
+    let presence = Presence::start(handle.clone(), data_dir.clone(), readings, stop.clone());
+    let restrictions = Restrictions::start(handle.clone(), data_dir, stop.clone());
+    let context = Context {
+        handle: handle.clone(),
+        feed: Feed::start(handle.clone(), &signer, (place, config.peers.len()), stop.clone()),
+        signer: signer.clone(),
+        catalog: Catalog::start(handle.clone(), data_dir, stop.clone()),
+        verifiers,
+        watches: Watches::new(config.limits.caller_watches),
+        store: StoreWatch::start(replica.quota.clone(), stop.clone()).map_err(unreadable)?,
+        records: Records::open(data_dir).map_err(unreadable)?,
+        incident_search: LastSearch::default(),
+        presence: presence.clone(),
+        verdicts: Verdicts {
+            handle: handle.clone(),
+            signer: signer.clone(),
+            presence,
+            restrictions,
+        },
+        systems: environment.systems,
+        inspections: check::inspections(config.clone(), files.tls.clone()),
+        relay: Relay::default(),
+        activity: Activity::start(handle.clone(), stop.clone()),
+        notifier: Notifier::new(handle.clone(), notify, data_dir),
+        readiness: Readiness::new(),
+        news: Arc::default(),
+        stop: clients.drain.clone(),
+        peers: config.peers.clone(),
+    };
+    start_notifier(&context, &environment, &files.tls, &stop)?;
+    let (network, authorizing) = (files.identity.network().clone(), handle.clone());
+    let admission = AdmissionLayer::new(network, &config.limits, handle.places().clone())
+        .authorizing(move |caller, path| authority::check_call(&authorizing, caller, path));
+    let plan = serve::ListenerPlan {
         config: &config,
         environment: &environment,
-        files: &files,
-        replica: &replica,
+        tls: &files.tls,
+        context,
+        server,
+        admission,
+        clients,
+        peers: ListenerGroup::default(),
     };
-    let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
+    let (handle, servers) = (handle.clone(), plan.listen().await?);
     let tasks = TaskTracker::new();
-    let following = ignored::follow(replica.handle.peers().clone(), config.data_dir.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(following));
-    tasks.spawn(stop.clone().run_until_cancelled_owned(Box::pin(authorities.run())));
-    let handle = replica.handle.clone();
-    PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
-        .start();
-    Ok(Components { config, files, replica, signer, readings, served, raft_gate, stop, tasks })
+    let opened = Opened { config, files, replica, servers, raft_gate, stop, tasks };
+    opened.until_stop(ignored::follow(handle.peers().clone(), opened.config.data_dir.clone()));
+    opened.until_stop(authorities.run());
+    let (stop, tasks) = (opened.stop.clone(), opened.tasks.clone());
+    PeerTasks { handle, outbox, signer, stop, tasks }.start();
+    Ok(opened)
 }
 
-struct ServerInputs<'a> {
-    config: &'a Config,
-    environment: &'a Environment,
-    files: &'a Files,
-    replica: &'a Replica,
-    readings: &'a HeldReadings,
-}
-
-impl ServerInputs<'_> {
-    /// Starts the services. They run before Raft does.
-    async fn listen(
-        self,
-        server: RaftServer,
-        signer: SignerHandle,
-        verifiers: Verifiers,
-        notify: notify::Settings,
-        stop: &CancellationToken,
-    ) -> Result<Servers, StartError> {
-        let Self { config, environment, files, replica, readings } = self;
-        let (clients, peers) = (ListenerGroup::default(), ListenerGroup::default());
-        let readiness = Readiness::new();
-        let news = Arc::new(Notify::new());
-        let place = config.peers.keys().take_while(|id| **id != replica.handle.own()).count();
-        let place = (place, config.peers.len());
-        let presence = crate::tasks::presence::Presence::start(
-            replica.handle.clone(),
-            config.data_dir.clone(),
-            readings.clone(),
-            stop.clone(),
-        );
-        let verdicts = crate::tasks::verdicts::Verdicts::new(
-            replica.handle.clone(),
-            signer.clone(),
-            presence.clone(),
-            crate::tasks::restrictions::Restrictions::start(
-                replica.handle.clone(),
-                &config.data_dir,
-                stop.clone(),
-            ),
-        );
-        let context = Context {
-            handle: replica.handle.clone(),
-            feed: Feed::start(replica.handle.clone(), &signer, place, stop.clone()),
-            signer,
-            catalog: Catalog::start(replica.handle.clone(), &config.data_dir, stop.clone()),
-            verifiers,
-            watches: Watches::new(config.limits.caller_watches),
-            store: StoreWatch::start(replica.quota.clone(), stop.clone())
-                .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
-            records: Records::open(&config.data_dir)
-                .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
-            incident_search: crate::api::grpc::incidents::LastSearch::default(),
-            presence,
-            verdicts,
-            systems: environment.systems,
-            inspections: check::inspections(config.clone(), files.tls.clone()),
-            relay: crate::tasks::relay::Relay::default(),
-            activity: crate::tasks::activity::Activity::start(replica.handle.clone(), stop.clone()),
-            notifier: Notifier::new(replica.handle.clone(), notify, &config.data_dir),
-            readiness: readiness.clone(),
-            news: Arc::clone(&news),
-            stop: clients.drain.clone(),
-            peers: config.peers.clone(),
-        };
-        let watched = context.clone();
-        let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
-        let planner = context.clone();
-        let (dial, tls) = (environment.dial.clone(), files.tls.client_config()?);
-        let prober = Prober::new(replica.handle.clone(), dial, tls);
-        let sources = notify::Sources {
-            members,
-            advise: Box::new(move |judged, within| planner.advise(judged, within)),
-            presence: context.presence.clone(),
-            verdicts: context.verdicts.clone(),
-            hosts: context.signer.hosts().clone(),
-            tls: (files.tls.clone(), prober),
-        };
-        let notifier = context.notifier.clone();
-        notifier.start(sources, stop);
-        let handle = replica.handle.clone();
-        let plan = serve::ListenerPlan {
-            config,
-            environment,
-            tls: &files.tls,
-            context,
-            server,
-            admission: AdmissionLayer::new(
-                files.identity.network().clone(),
-                &config.limits,
-                replica.handle.places().clone(),
-            )
-            .authorizing(move |caller, path| authority::check_call(&handle, caller, path)),
-            clients: clients.clone(),
-            peers: peers.clone(),
-        };
-        let addresses = plan.listen().await?;
-        Ok(Servers { clients, peers, addresses, readiness, news, notifier })
-    }
+fn start_notifier(
+    context: &Context,
+    environment: &Environment,
+    tls: &TlsMaterial,
+    stop: &CancellationToken,
+) -> Result<(), StartError> {
+    let (watched, planner) = (context.clone(), context.clone());
+    let prober =
+        Prober::new(context.handle.clone(), environment.dial.clone(), tls.client_config()?);
+    let sources = notify::Sources {
+        members: Box::new(move || Box::pin(watched.clone().members_health())),
+        advise: Box::new(move |judged, within| planner.advise(judged, within)),
+        presence: context.presence.clone(),
+        verdicts: context.verdicts.clone(),
+        hosts: context.signer.hosts().clone(),
+        tls: (tls.clone(), prober),
+    };
+    context.notifier.start(sources, stop);
+    Ok(())
 }
 
 pub(crate) fn io_error(what: String, source: io::Error) -> StartError {
     StartError::Io { what, source }
 }
 
-impl Components {
-    /// Checks for a disk rollback, then runs Raft.
+impl Opened {
+    /// Waits until enough peers have answered the check for a disk rollback, then runs Raft.
+    pub fn join(self) -> BoxFuture<'static, Result<Running, StartError>> {
+        Box::pin(self.begin())
+    }
+
     async fn begin(self) -> Result<Running, StartError> {
-        let renewing = check::renew_while_refused(self.files.tls.clone(), self.config.tls.clone());
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(renewing));
+        self.until_stop(check::renew_while_refused(
+            self.files.tls.clone(),
+            self.config.tls.clone(),
+        ));
         let Replica { handle, own, sign_once, .. } = &self.replica;
         // A coordinator that a recovery left behind never passes the check, and has to retire.
-        let (wait, readiness) = (self.signer.hosts().clone(), self.served.readiness.clone());
-        let confirming = crate::tasks::hosts::confirm(wait, handle.clone(), readiness);
-        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(confirming)));
+        let Context { signer, readiness, .. } = &self.servers.context;
+        self.until_stop(hosts::confirm(signer.hosts().clone(), handle.clone(), readiness.clone()));
         let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
         let silent = match asked {
             Ok(silent) => silent,
             Err(found) => {
                 rolled_back::save(&self.config.data_dir, &found);
                 self.stop.cancel();
-                self.served.clients.drain.cancel();
-                self.served.peers.drain.cancel();
+                self.servers.clients.drain.cancel();
+                self.servers.peers.drain.cancel();
                 let Replica { handle, guard, .. } = self.replica;
                 drop(handle);
                 guard.close().await;
@@ -336,23 +293,16 @@ impl Components {
         self.spawn_tasks(&raft);
         self.finish_rollback_check(silent);
         Ok(Running {
-            handle: self.replica.handle,
-            signer: self.signer,
-            readings: self.readings,
-            readiness: self.served.readiness,
-            addresses: self.served.addresses,
+            servers: self.servers,
             fault: self.replica.fault,
             guard: Some(self.replica.guard),
             stop: self.stop,
-            clients: self.served.clients,
-            peers: self.served.peers,
-            notifier: self.served.notifier,
             tasks: self.tasks,
             tls: self.files.tls,
         })
     }
 
-    /// Returns the coordinator with the smallest id of the first charter starts the quorum, once.
+    /// Starts the quorum, once, if this coordinator has the smallest id of the first charter.
     async fn initialize(&self, raft: &Raft) -> Result<(), StartError> {
         let charter = &self.files.charter.statement;
         let roster = membership::roster(charter);
@@ -366,7 +316,13 @@ impl Components {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(quorate_platform::task::boxed(task));
+        self.tasks.spawn(boxed(task));
+    }
+
+    /// Runs `task` until the coordinator stops. It is dropped then even during a call, which would
+    /// wait for its whole timeout once the peers have stopped.
+    fn until_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(boxed(task)));
     }
 
     /// Stops this replica if a peer that was `silent` at the start shows a rollback later.
@@ -376,7 +332,8 @@ impl Components {
         }
         let (handle, sign_once) = (self.replica.handle.clone(), self.replica.sign_once.clone());
         let (fault, stop) = (self.replica.fault.clone(), self.stop.clone());
-        let (data_dir, notifier) = (self.config.data_dir.clone(), self.served.notifier.clone());
+        let (data_dir, notifier) =
+            (self.config.data_dir.clone(), self.servers.context.notifier.clone());
         self.spawn(async move {
             let report = move |found: rollback::RolledBack| notifier.report_rollback(&found);
             let asking = Box::pin(rollback::ask_remaining(&handle, &sign_once, silent, report));
@@ -388,28 +345,25 @@ impl Components {
     }
 
     fn spawn_tasks(&self, raft: &Raft) {
-        let (handle, stop) = (&self.replica.handle, &self.stop);
+        let (Context { handle, signer, news, readiness, .. }, stop) =
+            (&self.servers.context, &self.stop);
         self.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
-        self.spawn(crate::tasks::handover::keep(handle.clone(), stop.clone()));
-        self.spawn(follow_charter(handle.clone(), stop.clone()));
-        let leaves = handle.leaves().watch();
-        self.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
-        self.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
-        self.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
-        self.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
-        self.spawn(crate::telemetry::count_samples(stop.clone()));
-        self.spawn(leader::support(handle.clone(), stop.clone()));
-        self.spawn(leader::lead(
-            leader::Parts {
-                handle: handle.clone(),
-                signer: self.signer.clone(),
-                charter: self.files.charter.clone(),
-                news: Arc::clone(&self.served.news),
-            },
-            stop.clone(),
-        ));
+        self.until_stop(handover::keep(handle.clone()));
+        self.until_stop(follow_charter(handle.clone()));
+        self.spawn(membership::reconcile(handle.clone(), handle.leaves().watch(), stop.clone()));
+        self.until_stop(raft::time_reset::compact_after_resets(handle.clone()));
+        self.until_stop(alarms::tell(handle.clone()));
+        self.until_stop(timers::tell(handle.clone()));
+        self.until_stop(telemetry::count_samples());
+        self.until_stop(leader::support(handle.clone()));
+        self.until_stop(leader::lead(leader::Parts {
+            handle: handle.clone(),
+            signer: signer.clone(),
+            charter: self.files.charter.clone(),
+            news: Arc::clone(news),
+        }));
         self.spawn(raft::watch_core(raft.clone(), self.replica.fault.clone(), stop.clone()));
-        self.spawn(become_ready(handle.clone(), self.served.readiness.clone(), stop.clone()));
+        self.until_stop(become_ready(handle.clone(), readiness.clone()));
     }
 }
 
@@ -431,25 +385,19 @@ async fn newest_charter(handle: &Handle, file: &Charter) -> Result<Charter, Star
 }
 
 /// Keeps the services' charter up to date.
-async fn follow_charter(handle: Handle, stop: CancellationToken) {
+async fn follow_charter(handle: Handle) {
     let mut sizes = handle.leaves().watch();
-    loop {
+    handle.refresh_in_force();
+    while sizes.changed().await.is_ok() {
         handle.refresh_in_force();
-        tokio::select! {
-            () = stop.cancelled() => return,
-            changed = sizes.changed() => if changed.is_err() { return },
-        }
     }
 }
 
 /// Reports readiness once this replica has recovered its state.
-async fn become_ready(handle: Handle, readiness: Readiness, stop: CancellationToken) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        recovered = handle.recovered() => if recovered {
-            tracing::info!(applied = handle.applied_index(), "ready");
-            readiness.ready.send_replace(true);
-        }
+async fn become_ready(handle: Handle, readiness: Readiness) {
+    if handle.recovered().await {
+        tracing::info!(applied = handle.applied_index(), "ready");
+        readiness.ready.send_replace(true);
     }
 }
 

@@ -38,13 +38,9 @@ impl PeerTasks {
         self.handle.learn_addresses();
         let peers = self.handle.peers();
         for peer in peers.ids().filter(|peer| started.insert(*peer)) {
-            self.tasks.spawn(exchange::offer_to(
-                peer,
-                peers.clone(),
-                self.outbox.subscribe(),
-                self.signer.clone(),
-                self.stop.clone(),
-            ));
+            let outbox = self.outbox.subscribe();
+            let offering = exchange::offer_to(peer, peers.clone(), outbox, self.signer.clone());
+            self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(offering)));
             let presenting = amendments::present_to(peer, self.handle.clone());
             self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(presenting));
         }

@@ -9,12 +9,9 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    app::{pulse::Pulse, serve::ListenerGroup, shutdown},
-    notify::Notifier,
+    app::{pulse::Pulse, serve::Servers, shutdown},
     replica::handle::Handle,
-    runtime::Readiness,
     signer::SignerHandle,
-    tasks::readings::HeldReadings,
 };
 
 /// Connections of clients get this long to end their requests.
@@ -37,17 +34,10 @@ pub struct Addresses {
 
 /// A running coordinator.
 pub struct Running {
-    pub(super) handle: Handle,
-    pub(super) signer: SignerHandle,
-    pub(super) readings: HeldReadings,
-    pub(super) notifier: Notifier,
-    pub(super) readiness: Readiness,
-    pub(super) addresses: Addresses,
+    pub(super) servers: Servers,
     pub(super) fault: FaultCell,
     pub(super) guard: Option<StoreGuard>,
     pub(super) stop: CancellationToken,
-    pub(super) clients: ListenerGroup,
-    pub(super) peers: ListenerGroup,
     pub(super) tasks: TaskTracker,
     pub(super) tls: quorate_platform::tls::TlsMaterial,
 }
@@ -55,36 +45,37 @@ pub struct Running {
 impl Running {
     /// Returns the replica's handle.
     pub fn handle(&self) -> &Handle {
-        &self.handle
+        &self.servers.context.handle
     }
 
     /// Returns the signer's handle.
     pub fn signer(&self) -> &SignerHandle {
-        &self.signer
+        &self.servers.context.signer
     }
 
     /// Returns a handle for liveness checks.
     pub fn pulse(&self) -> Pulse {
-        Pulse { handle: self.handle.clone(), signer: self.signer.clone() }
+        Pulse { handle: self.handle().clone(), signer: self.signer().clone() }
     }
 
     /// Returns the listening addresses.
     pub fn addresses(&self) -> Addresses {
-        self.addresses
+        self.servers.addresses
     }
 
     /// Waits until it has recovered and serves.
     pub async fn ready(&self) {
-        self.readiness.wait().await;
+        self.servers.context.readiness.wait().await;
     }
 
     /// Resolves with the fault that stops this replica; the process then has to exit with 1.
     /// On a full disk it resolves only once there is room, so that outages are still paged.
     pub async fn faulted(&self) -> Arc<Fault> {
         let fault = self.fault.watch().wait().await;
-        if matches!(*fault, Fault::Disk { .. }) && self.notifier.must_outlast_full_disk() {
+        let notifier = &self.servers.context.notifier;
+        if matches!(*fault, Fault::Disk { .. }) && notifier.must_outlast_full_disk() {
             self.end_raft().await;
-            self.notifier.outlast_full_disk().await;
+            notifier.outlast_full_disk().await;
         }
         fault
     }
@@ -92,32 +83,32 @@ impl Running {
     /// Shuts down: becomes unready, transfers leadership, drains clients, stops Raft, drains peers
     /// and closes the files. Peers come after Raft, because their connections carry its streams.
     pub async fn shutdown(mut self) {
-        self.readiness.ready.send_replace(false);
+        self.servers.context.readiness.ready.send_replace(false);
         // Lost hosts take over nothing and close no connection, and the recovery waits for this.
-        let is_survivor =
-            self.handle.may_be_behind() && self.signer.hosts().status() == WaitStatus::Suspended;
+        let is_survivor = self.handle().may_be_behind()
+            && self.signer().hosts().status() == WaitStatus::Suspended;
         let limited = |usual| if is_survivor { DRAIN_SURVIVOR } else { usual };
         if !is_survivor {
-            shutdown::hand_over(&self.handle).await;
+            shutdown::hand_over(self.handle()).await;
         }
-        self.clients.end(limited(DRAIN)).await;
+        self.servers.clients.end(limited(DRAIN)).await;
         self.stop.cancel();
         self.tasks.close();
-        if timeout(DRAIN, join(self.tasks.wait(), self.signer.ended())).await.is_err() {
+        if timeout(DRAIN, join(self.tasks.wait(), self.signer().ended())).await.is_err() {
             tracing::warn!("some tasks did not end in time");
         }
-        self.readings.save(&self.handle, true).await;
+        self.servers.context.presence.readings.save(self.handle(), true).await;
         self.end_raft().await;
-        self.peers.end(limited(DRAIN_PEERS)).await;
+        self.servers.peers.end(limited(DRAIN_PEERS)).await;
         self.close().await;
     }
 
     /// Stops at once, without transfer or drain, to test crashes. The files are closed so that
     /// another instance can open them.
     pub async fn abort(mut self) {
-        self.readiness.ready.send_replace(false);
-        self.clients.drain.cancel();
-        self.peers.drain.cancel();
+        self.servers.context.readiness.ready.send_replace(false);
+        self.servers.clients.drain.cancel();
+        self.servers.peers.drain.cancel();
         self.stop.cancel();
         self.tasks.close();
         self.end_raft().await;
@@ -125,7 +116,7 @@ impl Running {
     }
 
     async fn end_raft(&self) {
-        if self.handle.raft().shutdown().await.is_err() {
+        if self.handle().raft().shutdown().await.is_err() {
             tracing::warn!("Raft stopped unexpectedly");
         }
     }

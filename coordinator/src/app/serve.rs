@@ -34,7 +34,7 @@ use crate::{
             self, Context,
             mailbox::{MailboxService, Mode},
         },
-        http::{self, HttpState},
+        http,
     },
     app::{Addresses, StartError, bind},
     notify::Certificates,
@@ -98,6 +98,14 @@ pub(crate) struct ListenerPlan<'a> {
     pub(crate) peers: ListenerGroup,
 }
 
+/// The listeners, and the state of the services behind them.
+pub(super) struct Servers {
+    pub(super) context: Context,
+    pub(super) clients: ListenerGroup,
+    pub(super) peers: ListenerGroup,
+    pub(super) addresses: Addresses,
+}
+
 /// A group of listener tasks and their stop signal.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ListenerGroup {
@@ -137,7 +145,7 @@ impl ListenerGroup {
 
 impl ListenerPlan<'_> {
     /// Binds every listener and serves them.
-    pub(crate) async fn listen(self) -> Result<Addresses, StartError> {
+    pub(super) async fn listen(self) -> Result<Servers, StartError> {
         if let Some(not_after) = grpc::tls_not_after(&self.config.tls.certificate) {
             gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
         }
@@ -194,24 +202,13 @@ impl ListenerPlan<'_> {
             Limits::peers(),
             None,
         );
-        Ok(addresses)
+        Ok(Servers { context: self.context, clients: self.clients, peers: self.peers, addresses })
     }
 
     fn public_routes(&self) -> Result<Routes, StartError> {
-        let state = HttpState {
-            handle: self.context.handle.clone(),
-            signer: self.context.signer.clone(),
-            readiness: self.context.readiness.clone(),
-            store: self.context.store.clone(),
-            records: self.context.records.clone(),
-            catalog: self.context.catalog.clone(),
-        };
-        let router = http::router(state).layer(axum::Extension(self.context.presence.clone()));
-        let router = router.layer(axum::Extension(self.context.verdicts.clone()));
-        let notifier = self.context.notifier.clone();
-        let alerts =
-            http::alertmanager::router(self.context.handle.clone(), notifier.settings.token);
-        let router = router.layer(axum::Extension(notifier)).merge(alerts);
+        let Context { handle, notifier, .. } = &self.context;
+        let alerts = http::alertmanager::router(handle.clone(), notifier.settings.token);
+        let router = http::router(self.context.clone()).merge(alerts);
         let mailbox = MailboxService::new(
             self.config,
             self.environment.clock.clone(),

@@ -1,6 +1,6 @@
 //! Maps rejections to gRPC statuses with stable reason codes.
 //!
-//! The matches are exhaustive, so a new variant in `quorate-core` does not compile without a row
+//! The match is exhaustive, so a new variant in `quorate-core` does not compile without its facts
 //! here.
 
 use std::time::Duration;
@@ -17,49 +17,9 @@ use tonic::Status;
 
 use crate::replica::handle::{Handle, ProposeError, ReadError};
 
-/// Converts a log time to protobuf.
-fn timestamp(time: LogTime) -> Timestamp {
-    time.into()
-}
-
-/// Returns a rejection's reason code, as used in `waiting_for` and metrics.
-pub(crate) fn code(rejection: &Rejection) -> ErrorCode {
-    match rejection {
-        // Nothing can be decided before the first charter.
-        Rejection::NotFounded | Rejection::VersionNotInForce { .. } => NoQuorum,
-        Rejection::AlreadyFounded => ExpectationFailed,
-        Rejection::WrongOrigin { .. } => WrongOrigin,
-        Rejection::EpochMismatch { .. } | Rejection::CharterMismatch { .. } => EpochMismatch,
-        Rejection::WrongProposal { .. } => WrongProposal,
-        Rejection::Malformed { .. } => Malformed,
-        Rejection::ExpiryOutOfRange { .. } => ExpiryOutOfRange,
-        Rejection::UnknownTarget { .. } => UnknownTarget,
-        Rejection::UnknownProposal { .. } => UnknownProposal,
-        Rejection::UnknownDecision { .. } | Rejection::SlotFree { .. } => UnknownDecision,
-        Rejection::UnknownValidator { .. } => UnknownValidator,
-        Rejection::RoleNotAllowed { .. } => RoleNotAllowed,
-        Rejection::NotYours { .. } => NotYours,
-        Rejection::ProposalClosed { .. } | Rejection::Superseded { .. } => ProposalClosed,
-        Rejection::CallerLimited { .. } => CallerLimited,
-        Rejection::Overloaded { .. } => Overloaded,
-        Rejection::Equivocation { .. } => Equivocation,
-        Rejection::EvidenceRequired { .. } => EvidenceRequired,
-        Rejection::ReportConflict { .. } => ReportConflict,
-        Rejection::JournalRolledBack { .. } => JournalRolledBack,
-        Rejection::StaleEvidence { .. } | Rejection::StaleObservation { .. } => StaleEvidence,
-        Rejection::StaleToken { .. } => StaleToken,
-        Rejection::SlotBusy { .. } => SlotBusy,
-        Rejection::BreakerOpen { .. } => BreakerOpen,
-        Rejection::DeclaredDead { .. } => DeclaredDead,
-        Rejection::AlreadyDeclared { .. } => AlreadyDeclared,
-        Rejection::OutsideWindow { .. } => OutsideWindow,
-        Rejection::Rule(_) | Rejection::LeafRefused { .. } | Rejection::UpgradePending { .. } => {
-            RuleRefused
-        }
-        Rejection::BudgetExhausted { .. } => BudgetExhausted,
-        Rejection::Cooldown { .. } => Cooldown,
-        Rejection::RequestIdReused { .. } => RequestIdReused,
-    }
+/// Returns a rejection's reason code. A test checks that each of core's reasons has one.
+fn code(rejection: &Rejection) -> ErrorCode {
+    ErrorCode::from_reason(rejection.reason()).unwrap_or(RuleRefused)
 }
 
 /// Converts a rejection. `RetryInfo` counts from `now`.
@@ -70,7 +30,7 @@ pub(crate) fn problem(rejection: &Rejection, now: LogTime) -> Problem {
         None => problem,
     };
     match rejection.next_allowed() {
-        Some(at) => problem.next_allowed(timestamp(at), timestamp(now)),
+        Some(at) => problem.next_allowed(at.into(), now.into()),
         None => problem,
     }
 }
@@ -100,7 +60,7 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
         R::WrongProposal { proposal, field } => with!(problem, "have" = field, "want" = proposal),
         R::Malformed { field, why } => with!(problem, field, why),
         R::ExpiryOutOfRange { have, min, max } => {
-            let [have, min, max] = [have, min, max].map(|time| timestamp(*time));
+            let [have, min, max] = [have, min, max].map(|time| Timestamp::from(*time));
             with!(problem, "field" = "expires", have, min, max)
         }
         R::UnknownTarget { name, nearest } => {
@@ -134,7 +94,7 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
         R::StaleToken { token, highest } => with!(problem, token, highest),
         R::SlotBusy { cluster, by, since, awaited } => {
             let awaited = awaited.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
-            let (decision, since) = (by.number, timestamp(*since));
+            let (decision, since) = (by.number, Timestamp::from(*since));
             with!(problem, cluster, decision, "token" = by, since, awaited)
         }
         R::BreakerOpen { cluster, target, attempts, cap, .. } => {
@@ -143,7 +103,7 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
         R::DeclaredDead { cluster, member, decision } => with!(problem, cluster, member, decision),
         R::AlreadyDeclared { cluster, decision } => with!(problem, cluster, decision),
         R::OutsideWindow { now, not_before, expires } => {
-            let [clock, not_before, expires] = [now, not_before, expires].map(|at| timestamp(*at));
+            let [clock, not_before, expires] = [now, not_before, expires].map(|at| Timestamp::from(*at));
             with!(problem, clock, not_before, expires)
         }
         R::Rule(refused) => rule_facts(refused, problem),
@@ -190,11 +150,12 @@ pub(crate) fn propose_status(error: ProposeError, handle: &Handle) -> Status {
     }
 }
 
-/// Converts the error of a linearizable read.
-pub(crate) fn read_status(error: &ReadError) -> Status {
-    match error {
-        ReadError::NoQuorum => no_quorum(error.to_string()).into(),
-        ReadError::Faulted { fault } => faulted(fault),
+impl From<ReadError> for Status {
+    fn from(error: ReadError) -> Self {
+        match &error {
+            ReadError::NoQuorum => no_quorum(error.to_string()).into(),
+            ReadError::Faulted { fault } => faulted(fault),
+        }
     }
 }
 
@@ -230,4 +191,21 @@ fn faulted(fault: &str) -> Status {
 /// Returns `MALFORMED` for an invalid field.
 pub(crate) fn malformed(field: &str, why: impl std::fmt::Display) -> Status {
     Problem::new(ErrorCode::Malformed, format!("`{field}`: {why}")).with("field", field).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_reason_of_a_rejection_is_an_error_code() {
+        let source = include_str!("../../core/src/message/rejection/meaning.rs");
+        let (_, table) = source.split_once("pub fn reason(").unwrap();
+        let (table, _) = table.split_once("pub fn ").unwrap();
+        let reasons: Vec<&str> = table.split('"').skip(1).step_by(2).collect();
+        assert!(reasons.contains(&"SLOT_BUSY"), "{reasons:?}");
+        for reason in reasons {
+            assert!(ErrorCode::from_reason(reason).is_some(), "{reason}");
+        }
+    }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn verify(
     }
     // The peer may run an older program, or be dishonest.
     let admitted = handle.machine(|machine| machine.admit(&body));
-    let admitted = admitted.map_err(|error| error::read_status(&error))?;
+    let admitted = admitted?;
     admitted.map_err(|rejection| error::problem(&rejection, handle.clock().now()))?;
     Ok(match body {
         Body::Open(proposal) => {

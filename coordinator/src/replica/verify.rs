@@ -153,14 +153,6 @@ pub(crate) async fn verified_text<S: EpochStatement>(
     answer.map(|()| signed).map_err(|refused| unless_behind(handle, *refused).into())
 }
 
-pub(crate) async fn verified_veto(
-    handle: &Handle,
-    verifiers: &Verifiers,
-    note: &[u8],
-) -> Result<Signed<Veto>, Status> {
-    verified(handle, verifiers, note).await
-}
-
 fn belongs<S: EpochStatement>(statement: &S, charter: &Charter) -> Result<(), Box<Problem>> {
     let (have, want) = (statement.origin(), &charter.origin);
     // A report names the origin of its decision, which may hold the slot across a recovery.

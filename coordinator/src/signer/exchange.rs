@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use prost::bytes::Bytes;
+use quorate_attest::vote::Veto;
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead, refusal::Refusal, signed::Signed};
 use quorate_platform::pace;
 use quorate_proto::pb::raft::v1::{
@@ -18,7 +19,6 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::SignerHandle;
@@ -27,7 +27,7 @@ use crate::{
     replica::{
         handle::Handle,
         raft::server::{certified_peer, peer_of, refuse},
-        verify::verified_veto,
+        verify::verified,
     },
     transport::peers::Peers,
 };
@@ -70,19 +70,8 @@ pub(super) fn bounded(items: impl Iterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
     items.take(ITEMS_MAX).take_while(fits).collect()
 }
 
-/// Offers every outbox to `peer` until `stop`.
+/// Offers every outbox to `peer`.
 pub(crate) async fn offer_to(
-    peer: u64,
-    peers: Peers,
-    outbox: watch::Receiver<Outbox>,
-    signer: SignerHandle,
-    stop: CancellationToken,
-) {
-    // Also during a call, which waits for its whole timeout if the peer is off.
-    stop.run_until_cancelled(Box::pin(keep_offering(peer, peers, outbox, signer))).await;
-}
-
-async fn keep_offering(
     peer: u64,
     peers: Peers,
     mut outbox: watch::Receiver<Outbox>,
@@ -212,7 +201,7 @@ impl exchange_server::Exchange for ExchangeServer {
         }
         for note in offer.vetoes.iter().take(ITEMS_MAX) {
             // A veto that does not verify here may be of an epoch this replica has not reached.
-            if let Ok(veto) = verified_veto(&self.handle, &self.verifiers, note).await {
+            if let Ok(veto) = verified::<Veto>(&self.handle, &self.verifiers, note).await {
                 self.signer.hold_veto(veto).await;
             }
             // Rejecting forged vetoes never awaits, and must not delay heartbeats.

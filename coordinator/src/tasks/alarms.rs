@@ -5,19 +5,14 @@
 //! authoritative.
 
 use tokio::sync::broadcast::error::RecvError;
-use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::Handle;
 
-/// Writes alarms to the log while this replica leads, until `stop`.
-pub(crate) async fn tell(handle: Handle, stop: CancellationToken) {
+/// Writes alarms to the log while this replica leads.
+pub(crate) async fn tell(handle: Handle) {
     let mut alarms = handle.alarms();
     loop {
-        let raised = tokio::select! {
-            () = stop.cancelled() => return,
-            raised = alarms.recv() => raised,
-        };
-        match raised {
+        match alarms.recv().await {
             Ok(raised) if handle.leads() => {
                 tracing::warn!(entry = raised.at.index, alarm = %raised.alarm, "alarm");
             }

@@ -14,7 +14,6 @@ use quorate_attest::{
     log_time::LogTime,
 };
 use quorate_platform::timer;
-use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::Handle;
 
@@ -68,14 +67,11 @@ impl Edges {
     }
 }
 
-/// Writes each edge to the log while this replica leads, until `stop`.
-pub(crate) async fn tell(handle: Handle, stop: CancellationToken) {
+/// Writes each edge to the log while this replica leads.
+pub(crate) async fn tell(handle: Handle) {
     let mut edges = Edges::default();
     loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = timer::pause(LOOK) => {}
-        }
+        timer::pause(LOOK).await;
         let now = handle.clock().now();
         let found = handle.machine(move |machine| {
             let ledger = machine.state().ledger();

@@ -29,22 +29,13 @@ use crate::{replica::handle::Handle, signer::SignerHandle};
 /// The source of the verdicts. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Verdicts {
-    handle: Handle,
-    signer: SignerHandle,
-    presence: Presence,
+    pub(crate) handle: Handle,
+    pub(crate) signer: SignerHandle,
+    pub(crate) presence: Presence,
     pub(crate) restrictions: Restrictions,
 }
 
 impl Verdicts {
-    pub(crate) fn new(
-        handle: Handle,
-        signer: SignerHandle,
-        presence: Presence,
-        restrictions: Restrictions,
-    ) -> Self {
-        Self { handle, signer, presence, restrictions }
-    }
-
     /// Judges every cluster of the charter, or the one that is named. A replica that has stopped, or has
     /// no charter yet, judges none.
     pub(crate) async fn current(

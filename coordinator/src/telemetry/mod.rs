@@ -8,7 +8,6 @@ use std::{sync::OnceLock, time::Duration};
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use quorate_platform::timer;
-use tokio_util::sync::CancellationToken;
 
 pub use self::table::{METRICS, Metric};
 pub(crate) use self::{call_timer::CallTimer, zero::register_peer};
@@ -56,10 +55,10 @@ pub fn set_dropped_log_lines(total: u64) {
 /// The interval at which histogram samples are bucketed.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 
-/// Buckets samples until `stop`. Otherwise memory would grow with every call while `/metrics` is
-/// not scraped.
-pub(crate) async fn count_samples(stop: CancellationToken) {
-    while stop.run_until_cancelled(timer::pause(COUNT_EVERY)).await.is_some() {
+/// Buckets samples. Otherwise memory would grow with every call while `/metrics` is not scraped.
+pub(crate) async fn count_samples() {
+    loop {
+        timer::pause(COUNT_EVERY).await;
         recorder().run_upkeep();
     }
 }

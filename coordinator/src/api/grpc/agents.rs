@@ -19,8 +19,8 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, own_text, parse, show};
+use crate::replica::error;
 use crate::replica::handle::{ProposeError, Submission};
-use crate::replica::{error, verify};
 
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -30,8 +30,7 @@ impl Agents for Context {
         request: Request<ObserveRequest>,
     ) -> Result<Response<ObserveResponse>, Status> {
         let caller = caller(&request)?;
-        let observe: Signed<Observe> =
-            verify::verified(&self.handle, &self.verifiers, &request.get_ref().note).await?;
+        let observe: Signed<Observe> = self.verified(&request.get_ref().note).await?;
         let statement = observe.statement.clone();
         own_text(&caller, &statement.agent)?;
         let withdraws = statement.withdraws_stop();
@@ -62,8 +61,7 @@ impl Agents for Context {
     ) -> Result<Response<ClaimResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let claim: Signed<Claim> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let claim: Signed<Claim> = self.verified(&request.note).await?;
         own_text(&caller, &claim.statement.agent)?;
         let cluster = claim.statement.cluster.clone();
         let body = Body::Claim(claim);
@@ -94,8 +92,7 @@ impl Agents for Context {
     ) -> Result<Response<ReportResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let report: Signed<Report> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let report: Signed<Report> = self.verified(&request.note).await?;
         let statement = report.statement.clone();
         own_text(&caller, &statement.agent)?;
         let (outcome, written) =

@@ -12,6 +12,7 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, BudgetKey, Machine, Outcome};
+use quorate_platform::identity::Identity;
 use quorate_proto::{
     page::Page,
     pb::v1::{
@@ -40,16 +41,11 @@ impl Automation for Context {
     ) -> Result<Response<SubmitActResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let act: Signed<Act> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let act: Signed<Act> = self.verified(&request.note).await?;
         let body = Body::Act(act);
-        if request.validate_only {
-            self.consider(body).await?;
-            return Ok(Response::new(SubmitActResponse { leaf_index: None, applied_index: 0 }));
-        }
-        let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
-        let leaf_index = Some(recorded(&outcome)?);
-        Ok(Response::new(SubmitActResponse { leaf_index, applied_index: written.index }))
+        let (leaf_index, applied_index) =
+            self.record_note(body, &caller, &request.request_id, request.validate_only).await?;
+        Ok(Response::new(SubmitActResponse { leaf_index, applied_index }))
     }
 
     async fn submit_override(
@@ -59,26 +55,14 @@ impl Automation for Context {
         let caller = caller(&request)?;
         let request = request.into_inner();
         verify::may_submit_override(&caller, &request.note)?;
-        let signed: Signed<Override> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let signed: Signed<Override> = self.verified(&request.note).await?;
         let operators = signed.lines.iter().map(|line| line.name.clone()).collect();
         let shown = overridden(&signed.statement, 0, operators);
         let body = Body::Override(signed);
-        if request.validate_only {
-            self.consider(body).await?;
-            return Ok(Response::new(SubmitOverrideResponse {
-                leaf_index: None,
-                r#override: Some(shown),
-                applied_index: 0,
-            }));
-        }
-        let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
-        let leaf_index = recorded(&outcome)?;
-        Ok(Response::new(SubmitOverrideResponse {
-            leaf_index: Some(leaf_index),
-            r#override: Some(pb::Override { leaf_index, ..shown }),
-            applied_index: written.index,
-        }))
+        let (leaf_index, applied_index) =
+            self.record_note(body, &caller, &request.request_id, request.validate_only).await?;
+        let r#override = Some(pb::Override { leaf_index: leaf_index.unwrap_or(0), ..shown });
+        Ok(Response::new(SubmitOverrideResponse { leaf_index, r#override, applied_index }))
     }
 
     async fn submit_pause(
@@ -87,16 +71,10 @@ impl Automation for Context {
     ) -> Result<Response<SubmitPauseResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let signed: Signed<Pause> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let signed: Signed<Pause> = self.verified(&request.note).await?;
         let body = Body::Pause(signed);
-        let (leaf_index, applied_index) = if request.validate_only {
-            self.consider(body).await?;
-            (None, 0)
-        } else {
-            let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
-            (Some(recorded(&outcome)?), written.index)
-        };
+        let (leaf_index, applied_index) =
+            self.record_note(body, &caller, &request.request_id, request.validate_only).await?;
         let running = self.actions(None).await?;
         Ok(Response::new(SubmitPauseResponse {
             leaf_index,
@@ -233,13 +211,6 @@ impl Automation for Context {
     }
 }
 
-fn recorded(outcome: &Outcome) -> Result<u64, Status> {
-    let Outcome::Recorded { index, .. } = outcome else {
-        return Err(Status::internal("unexpected outcome for an operator statement"));
-    };
-    Ok(index.get())
-}
-
 fn continued(outcome: &Outcome) -> Result<ReissueActionResponse, Status> {
     let Outcome::Continued { token, index } = outcome else {
         return Err(Status::internal("unexpected outcome for a re-issue"));
@@ -332,6 +303,25 @@ fn budgets(machine: &Machine, cluster: Option<&ClusterId>, now: LogTime) -> Vec<
 }
 
 impl Context {
+    /// Writes an operators' statement, or only evaluates it. Returns its leaf and its Raft entry.
+    async fn record_note(
+        &self,
+        body: Body,
+        caller: &Identity,
+        request_id: &str,
+        validate_only: bool,
+    ) -> Result<(Option<u64>, u64), Status> {
+        if validate_only {
+            return self.consider(body).await.map(|_| (None, 0));
+        }
+        let (Outcome::Recorded { index, .. }, written) =
+            self.write(body, caller, request_id).await?
+        else {
+            return Err(Status::internal("unexpected outcome for an operator statement"));
+        };
+        Ok((Some(index.get()), written.index))
+    }
+
     pub(crate) async fn pauses(&self) -> Result<Vec<pb::Pause>, Status> {
         let now = self.now();
         let in_force = self

@@ -101,11 +101,7 @@ impl Charters for Context {
         let note = request.note;
         let signed = off_runtime(move || Signed::<Charter>::parse(&note)).await?;
         let signed = signed.map_err(|error| verify::not_a_note(&error))?;
-        let in_force = self
-            .handle
-            .in_force()
-            .ok_or_else(|| Problem::new(ErrorCode::NoQuorum, "the log has no charter yet"))?;
-        let old = in_force.charter.clone();
+        let old = verify::in_force(&self.handle)?.charter.clone();
         if signed.statement.origin != old.origin {
             return Err(verify::wrong_origin(&signed.statement.origin, &old.origin).into());
         }

@@ -27,11 +27,7 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, evidence_copies::check_size, parse};
-use crate::replica::{
-    authority,
-    error::{malformed, read_status},
-    verify,
-};
+use crate::replica::{authority, error::malformed, verify};
 
 /// The reason of a proposal whose submitter gives none.
 const DEFAULT_REASON: &str = "evidence of misbehaviour was submitted";
@@ -56,7 +52,7 @@ impl Evidence for Context {
         let (metadata, extensions, request) = request.into_parts();
         let ban = Ban::read(&request)?;
         authority::check_caller(&self.handle, &proposer, Some(&ban.cluster)).map_err(|no| *no)?;
-        self.handle.current().await.map_err(|error| read_status(&error))?;
+        self.handle.current().await?;
         let in_force = verify::in_force(&self.handle)?;
         let draft = ban.draft(&in_force.charter)?;
         let proposal = self.build(draft, &in_force.charter, proposer).await?;

@@ -20,7 +20,7 @@ use quorate_proto::pb::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, own_text, proposals::read_text};
-use crate::replica::{authority, verify};
+use crate::replica::authority;
 
 /// A coordinator that has been cut off for longer hands out no preflights of open proposals.
 pub(super) const AGE_MAX: Duration = Duration::from_secs(5);
@@ -33,8 +33,7 @@ impl Executors for Context {
         request: Request<SubmitPreflightRequest>,
     ) -> Result<Response<SubmitPreflightResponse>, Status> {
         let caller = caller(&request)?;
-        let signed: Signed<Preflight> =
-            verify::verified(&self.handle, &self.verifiers, &request.get_ref().preflight).await?;
+        let signed: Signed<Preflight> = self.verified(&request.get_ref().preflight).await?;
         own_text(&caller, &signed.statement.agent)?;
         match signed.statement.purpose {
             Purpose::DryRun => self.presence.finish_dry_run(signed),

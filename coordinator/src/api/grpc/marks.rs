@@ -19,8 +19,7 @@ impl Marks for Context {
         let cluster: ClusterId = parse("cluster", &cluster)?;
         let (in_force, held) = (verify::in_force(&self.handle)?, &self.presence.readings);
         if !reading.is_empty() {
-            let signed: Signed<DataNote> =
-                verify::verified(&self.handle, &self.verifiers, &reading).await?;
+            let signed: Signed<DataNote> = self.verified(&reading).await?;
             own_text(&caller, &signed.statement.agent)?;
             held.record_data(signed, self.now().saturating_add(in_force.charter.skew));
         }

@@ -49,7 +49,7 @@ pub(crate) use self::{decision_watch::FOLLOWED_MAX, leaves::SCAN_MAX, status::UN
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate_attest::{id::KeyName, log_time::LogTime};
+use quorate_attest::{id::KeyName, log_time::LogTime, signed::Signed};
 use quorate_core::{Body, Outcome};
 use quorate_platform::timer;
 use quorate_platform::{blocking, identity::Identity};
@@ -76,6 +76,7 @@ use crate::{
         authority,
         error::{self, malformed},
         handle::{Handle, Submission, Written},
+        verify::{self, EpochStatement},
     },
     runtime::Readiness,
     signer::SignerHandle,
@@ -273,7 +274,7 @@ impl Context {
         let consistency = match consistency.map_err(Problem::from)? {
             Consistency::Stale => Consistency::Stale,
             Consistency::Unspecified | Consistency::Linearizable => {
-                self.handle.current().await.map_err(|error| error::read_status(&error))?;
+                self.handle.current().await?;
                 Consistency::Linearizable
             }
         };
@@ -300,7 +301,12 @@ impl Context {
         &self,
         read: impl FnOnce(&quorate_core::Machine) -> T,
     ) -> Result<T, Status> {
-        self.handle.machine(read).map_err(|error| error::read_status(&error))
+        self.handle.machine(read).map_err(Status::from)
+    }
+
+    /// Parses a note, and verifies it under the charter in force.
+    async fn verified<S: EpochStatement>(&self, note: &[u8]) -> Result<Signed<S>, Status> {
+        verify::verified(&self.handle, &self.verifiers, note).await
     }
 
     /// Refuses a caller that the charter in force does not allow to submit `body`.
@@ -337,7 +343,7 @@ impl Context {
 
     /// Evaluates a command without applying it.
     pub(crate) async fn consider(&self, body: Body) -> Result<Outcome, Status> {
-        self.handle.current().await.map_err(|error| error::read_status(&error))?;
+        self.handle.current().await?;
         self.admit(&body)?;
         let now = self.handle.clock().now();
         let applied = self.machine(move |machine| machine.consider(now, &body))?;
@@ -353,7 +359,7 @@ impl Context {
         cluster: Option<quorate_attest::id::ClusterId>,
     ) -> Result<(), Status> {
         let Some(expect) = expect else { return Ok(()) };
-        self.handle.current().await.map_err(|error| error::read_status(&error))?;
+        self.handle.current().await?;
         let leader = self.handle.leader().unwrap_or(0);
         compare("leader_id", expect.leader_id, leader)?;
         if let (Some(want), Some(have)) = (&expect.cluster, &cluster) {

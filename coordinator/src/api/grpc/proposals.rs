@@ -32,10 +32,7 @@ use super::{
     Context, caller, filter::check_values, leaves, log::known_view, off_runtime, own_text, parse,
     show, size_limit::Room, watch,
 };
-use crate::replica::{
-    error::{malformed, read_status},
-    verify,
-};
+use crate::replica::{error::malformed, verify};
 
 /// A proposal's text is at most this long.
 pub(crate) const TEXT_BYTES_MAX: usize = Proposal::BYTES_MAX;
@@ -59,7 +56,7 @@ impl Proposals for Context {
         if request.encoded_len() > 2 * TEXT_BYTES_MAX {
             return Err(malformed("params", format!("a text has at most {TEXT_BYTES_MAX} bytes")));
         }
-        self.handle.current().await.map_err(|error| read_status(&error))?;
+        self.handle.current().await?;
         let in_force = verify::in_force(&self.handle)?;
         let draft = request.draft(&in_force.charter).map_err(|no| *no)?;
         let proposal = self.build(draft, &in_force.charter, proposer).await?;
@@ -212,8 +209,7 @@ impl Proposals for Context {
     ) -> Result<Response<VetoProposalResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
-        let veto: Signed<Veto> =
-            verify::verified_veto(&self.handle, &self.verifiers, &request.note).await?;
+        let veto: Signed<Veto> = self.verified(&request.note).await?;
         let id = veto.statement.proposal;
         let body = Body::Veto(veto.clone());
         self.authorize(&caller, &body)?;

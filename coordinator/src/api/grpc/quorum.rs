@@ -141,7 +141,7 @@ impl Context {
 
     async fn hand_over(&self, to: u64) -> Result<(), Status> {
         let asked = self.handle.transfer_leader(to).await;
-        asked.map_err(|error| error::read_status(&error))?;
+        asked?;
         let done = timeout(pace::extend(HAND_OVER), async {
             while self.handle.leader() != Some(to) {
                 sleep(Duration::from_millis(10)).await;

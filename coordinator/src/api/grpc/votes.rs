@@ -8,7 +8,6 @@ use quorate_proto::pb::v1::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, log::known_view, show};
-use crate::replica::verify;
 
 #[tonic::async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -20,8 +19,7 @@ impl Votes for Context {
         let caller = caller(&request)?;
         let request = request.into_inner();
         let view = known_view(request.view, View::Full)?;
-        let vote: Signed<Vote> =
-            verify::verified(&self.handle, &self.verifiers, &request.note).await?;
+        let vote: Signed<Vote> = self.verified(&request.note).await?;
         let id = vote.statement.proposal;
         let cluster = self.machine(move |machine| {
             machine.state().open().get(&id).map(|open| open.proposal().cluster.clone())

@@ -8,7 +8,7 @@ use axum::{
 };
 use quorate_proto::boot_wait::WaitStatus;
 
-use super::HttpState;
+use crate::api::grpc::Context;
 
 /// A replica that trails the commit by more than this is not ready.
 const TRAILS_MAX: u64 = 1_000;
@@ -16,7 +16,7 @@ const TRAILS_MAX: u64 = 1_000;
 type Answer = (StatusCode, String);
 
 /// Answers 200 while the process responds and its store accepts writes.
-pub(super) async fn livez(State(state): State<HttpState>) -> Answer {
+pub(super) async fn livez(State(state): State<Context>) -> Answer {
     match state.handle.faulted() {
         None => (StatusCode::OK, "ok\n".to_owned()),
         Some(fault) => (StatusCode::SERVICE_UNAVAILABLE, format!("fault: {fault}\n")),
@@ -24,7 +24,7 @@ pub(super) async fn livez(State(state): State<HttpState>) -> Answer {
 }
 
 /// 200 on the leader.
-pub(super) async fn leaderz(State(state): State<HttpState>) -> Answer {
+pub(super) async fn leaderz(State(state): State<Context>) -> Answer {
     match (state.handle.leads(), state.handle.leader()) {
         (true, _) => (StatusCode::OK, "leader\n".to_owned()),
         (false, Some(leader)) => {
@@ -38,7 +38,7 @@ pub(super) async fn leaderz(State(state): State<HttpState>) -> Answer {
 /// `?verbose` lists the checks,
 /// `?exclude=NAME` drops one, `?noleader` drops the leader's. `?certify` adds that this
 /// coordinator has a majority and can cosign, which it may need longer for than for serving.
-pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQuery) -> Answer {
+pub(super) async fn readyz(State(state): State<Context>, RawQuery(query): RawQuery) -> Answer {
     let query = query.unwrap_or_default();
     let words: Vec<&str> = query.split('&').collect();
     let is_excluded = |name: &str| {

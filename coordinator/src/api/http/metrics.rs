@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use axum::{Extension, extract::State, http::header, response::IntoResponse};
+use axum::{extract::State, http::header, response::IntoResponse};
 use metrics::{counter, gauge};
 use quorate_attest::{
     drill::Standing,
@@ -13,11 +13,11 @@ use quorate_attest::{
 };
 use quorate_core::{Machine, Rejection};
 
-use super::{HttpState, reading_metrics};
+use super::reading_metrics;
 use crate::{
-    api::readings,
+    api::{grpc::Context, readings},
     storage::catalog::Counts,
-    tasks::{presence::Presence, slow_start, verdicts::Verdicts},
+    tasks::{presence::Presence, slow_start},
     telemetry,
 };
 
@@ -25,38 +25,28 @@ use crate::{
 const VERDICTS_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Prometheus text.
-pub(super) async fn metrics(
-    State(state): State<HttpState>,
-    presence: Option<Extension<Presence>>,
-    verdicts: Option<Extension<Verdicts>>,
-    notifier: Option<Extension<crate::notify::Notifier>>,
-) -> impl IntoResponse {
+pub(super) async fn metrics(State(state): State<Context>) -> impl IntoResponse {
     // Counts that rose again while a restarted replica reads its log would look like new events.
     let counts = match state.readiness.is_ready() {
         true => state.catalog.counts(state.handle.leaves().size().get()).await,
         false => None,
     };
-    let judged = match &verdicts {
-        Some(verdicts) => tokio::time::timeout(VERDICTS_WITHIN, verdicts.current(None)).await.ok(),
-        None => None,
-    };
+    let judged = tokio::time::timeout(VERDICTS_WITHIN, state.verdicts.current(None)).await;
     for peer in state.handle.peers().ids() {
         telemetry::register_peer(&peer.to_string());
     }
     let judged = judged.unwrap_or_default();
     let snapshot = telemetry::render_snapshot(|| {
         record_replica(&state);
-        if let Some(notifier) = &notifier {
-            notifier.record_metrics();
-        }
+        state.notifier.record_metrics();
         let now = state.handle.clock().now();
         // A replica that has stopped shows no replicated state.
         drop(state.handle.machine(|machine| {
-            record(machine, presence.as_deref(), now);
-            record_agents(machine, presence.as_deref());
+            record(machine, &state.presence, now);
+            record_agents(machine, &state.presence);
         }));
-        if let (Some(presence), Ok(machine)) = (&presence, state.handle.machine(Machine::clone)) {
-            readings::describe(&machine, presence, &judged, None, now)
+        if let Ok(machine) = state.handle.machine(Machine::clone) {
+            readings::describe(&machine, &state.presence, &judged, None, now)
                 .iter()
                 .for_each(reading_metrics::record);
         }
@@ -73,7 +63,7 @@ pub(super) async fn metrics(
 }
 
 /// Sets the gauges that do not come from the state machine.
-fn record_replica(state: &HttpState) {
+fn record_replica(state: &Context) {
     state.handle.record_raft();
     gauge!("quorate_log_applied_size").set(float(state.handle.leaves().size().get()));
     let usage = state.store.usage();
@@ -102,11 +92,11 @@ fn record_counts(counts: &Counts) {
 }
 
 /// An idle agent sends no observations, so its check-ins count too.
-fn record_agents(machine: &Machine, presence: Option<&Presence>) {
+fn record_agents(machine: &Machine, presence: &Presence) {
     for agent in machine.state().ledger().iter().flat_map(|ledger| &ledger.charter().agent) {
         let name = agent.key.name();
         let observed = machine.state().observations().latest(name).map(|seen| seen.observed);
-        let checked_in = presence.and_then(|presence| presence.liveness(name).1);
+        let checked_in = presence.liveness(name).1;
         let labels = [
             ("agent", name.to_string()),
             ("cluster", agent.cluster.to_string()),
@@ -127,7 +117,7 @@ fn seconds(time: LogTime) -> f64 {
     float(time.get()) / 1_000.0
 }
 
-fn record(machine: &Machine, presence: Option<&Presence>, now: LogTime) {
+fn record(machine: &Machine, presence: &Presence, now: LogTime) {
     let Some(ledger) = machine.state().ledger() else { return };
     for line in &ledger.charter().cluster {
         let cluster = &line.name;
@@ -135,7 +125,7 @@ fn record(machine: &Machine, presence: Option<&Presence>, now: LogTime) {
         let running = ledger.running(cluster);
         let held = running.map_or(0.0, |running| seconds_since(now, running.since()));
         let mut stuck = ledger.stuck_at(cluster);
-        if let Some((running, presence)) = running.zip(presence)
+        if let Some(running) = running
             && slow_start::extends_deadline(machine, presence, running.proposal(), now)
         {
             stuck = stuck.map(|due| due.saturating_add(slow_start::START_MAX));
@@ -161,11 +151,7 @@ fn record(machine: &Machine, presence: Option<&Presence>, now: LogTime) {
             gauge!("quorate_member_unstarted", &labels).set(u8::from(unstarted.contains(member)));
         }
         let paused = ledger.history().paused(cluster, now).is_some();
-        gauge!("quorate_automation_paused", "cluster" => name.clone()).set(if paused {
-            1.0
-        } else {
-            0.0
-        });
+        gauge!("quorate_automation_paused", "cluster" => name.clone()).set(u8::from(paused));
         let waits = open.iter().filter_map(|open| Some((open.id(), open.approved()?)));
         let oldest = waits.min_by_key(|(_, approved)| *approved);
         for word in ["slot", "budget", "rule", "veto"] {
@@ -181,11 +167,7 @@ fn record(machine: &Machine, presence: Option<&Presence>, now: LogTime) {
         }
         let drill = record_drills(machine, cluster, now)
             || running.is_some_and(|running| running.proposal().kind == Kind::Drill);
-        gauge!("quorate_drill_running", "cluster" => name.clone()).set(if drill {
-            1.0
-        } else {
-            0.0
-        });
+        gauge!("quorate_drill_running", "cluster" => name.clone()).set(u8::from(drill));
         for (target, is_open) in ledger.breakers(cluster, now) {
             gauge!("quorate_breaker_open", "cluster" => name.clone(), "target" => target)
                 .set(u8::from(is_open));

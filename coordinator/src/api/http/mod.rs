@@ -8,32 +8,10 @@ mod tiles;
 
 use axum::{Router, routing::get};
 
-use crate::{
-    replica::handle::Handle,
-    runtime::Readiness,
-    signer::SignerHandle,
-    storage::{catalog::Catalog, records::Records, store_watch::StoreWatch},
-};
-
-/// The state shared by the HTTP routes.
-#[derive(Clone)]
-pub(crate) struct HttpState {
-    /// The coordinator.
-    pub handle: Handle,
-    /// Certified heads.
-    pub signer: SignerHandle,
-    /// Whether this process serves.
-    pub readiness: Readiness,
-    /// Bytes used and allowed.
-    pub store: StoreWatch,
-    /// The records of executed decisions.
-    pub records: Records,
-    /// The index of decisions.
-    pub catalog: Catalog,
-}
+use crate::api::grpc::Context;
 
 /// Builds the HTTP routes of the public port.
-pub(crate) fn router(state: HttpState) -> Router {
+pub(crate) fn router(state: Context) -> Router {
     Router::new()
         .route("/livez", get(health::livez))
         .route("/readyz", get(health::readyz))

@@ -12,14 +12,14 @@ use quorate_attest::{
 use quorate_platform::blocking;
 use quorate_store::LeavesView;
 
-use super::HttpState;
+use crate::api::grpc::Context;
 
 /// A full tile never changes; a partial one is replaced by a larger one.
 const FOR_EVER: &str = "public, max-age=31536000, immutable";
 const FOR_A_MOMENT: &str = "no-cache";
 
 /// Returns the newest certified head.
-pub(super) async fn checkpoint(State(state): State<HttpState>) -> Response {
+pub(super) async fn checkpoint(State(state): State<Context>) -> Response {
     let certified = state.signer.certified().borrow().clone();
     match certified {
         Some(certified) => {
@@ -34,7 +34,7 @@ pub(super) async fn checkpoint(State(state): State<HttpState>) -> Response {
 }
 
 /// A tile of hashes or a bundle of entries, as far as it is certified.
-pub(super) async fn tile(State(state): State<HttpState>, Path(path): Path<String>) -> Response {
+pub(super) async fn tile(State(state): State<Context>, Path(path): Path<String>) -> Response {
     let Ok(tile) = format!("tile/{path}").parse::<Tile>() else {
         return (StatusCode::BAD_REQUEST, "this is not a tile path\n").into_response();
     };

@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use super::Handle;
-use crate::{replica::error, transport::peers::Lane};
+use crate::transport::peers::Lane;
 use quorate_attest::mutant;
 
 /// A linearizable read has to be confirmed within this time.
@@ -72,7 +72,7 @@ impl Handle {
 
     /// Returns the leader's read index, for a follower that asks.
     pub(crate) async fn leader_read_index(&self) -> Result<ReadLogId, Status> {
-        self.read_index().await.map_err(|error| error::read_status(&error))
+        self.read_index().await.map_err(Status::from)
     }
 
     async fn read_index(&self) -> Result<ReadLogId, ReadError> {

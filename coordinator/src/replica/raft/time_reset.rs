@@ -9,20 +9,20 @@ use openraft::{async_runtime::WatchReceiver, errors::Fatal};
 use quorate_platform::timer;
 use quorate_store::TypeConfig;
 use tokio::time::sleep;
-use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::Handle;
 
 /// The interval between two looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Compacts once for each reset that this process sees in force, until `stop`.
-pub(crate) async fn compact_after_resets(handle: Handle, stop: CancellationToken) {
+/// Compacts once for each reset that this process sees in force.
+pub(crate) async fn compact_after_resets(handle: Handle) {
     let mut compacted = None;
-    while stop.run_until_cancelled(timer::pause(LOOK_EVERY)).await.is_some() {
+    loop {
+        timer::pause(LOOK_EVERY).await;
         let reset = handle.in_force().and_then(|in_force| in_force.charter.reset_time());
         if reset.is_some() && reset != compacted {
-            let Some(Ok(())) = stop.run_until_cancelled(compact(&handle)).await else { return };
+            let Ok(()) = compact(&handle).await else { return };
             compacted = reset;
         }
     }

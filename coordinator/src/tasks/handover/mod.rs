@@ -13,7 +13,6 @@ use std::{cmp::Reverse, time::Duration};
 use futures::future::join_all;
 use quorate_proto::pb::raft::v1::{CheckRequest, CheckResponse, PortState};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::Handle;
 
@@ -80,17 +79,14 @@ impl Condition {
     }
 }
 
-/// Checks this coordinator whenever it leads, until `stop`.
-pub(crate) async fn keep(handle: Handle, stop: CancellationToken) {
+/// Checks this coordinator whenever it leads.
+pub(crate) async fn keep(handle: Handle) {
     let mut monitor = Monitor { handle, turn: 0, bad_rounds: 0, warned: None, last_handover: None };
-    let rounds = async {
-        let mut pause = CHECK_EVERY;
-        loop {
-            sleep(pause).await;
-            pause = monitor.round().await;
-        }
-    };
-    stop.run_until_cancelled(Box::pin(rounds)).await;
+    let mut pause = CHECK_EVERY;
+    loop {
+        sleep(pause).await;
+        pause = monitor.round().await;
+    }
 }
 
 struct Monitor {

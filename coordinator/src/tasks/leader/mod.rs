@@ -29,7 +29,6 @@ use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until},
 };
-use tokio_util::sync::CancellationToken;
 
 use self::{cancels::Cancels, clock::ClockGuard};
 use crate::{
@@ -68,13 +67,8 @@ pub(crate) struct Parts {
     pub news: Arc<Notify>,
 }
 
-/// Leads whenever this replica is the leader, until `stop`.
-pub(crate) async fn lead(parts: Parts, stop: CancellationToken) {
-    // Also during a write, which waits for its whole timeout once the peers have stopped.
-    stop.run_until_cancelled(Box::pin(keep_leading(parts))).await;
-}
-
-async fn keep_leading(parts: Parts) {
+/// Leads whenever this replica is the leader.
+pub(crate) async fn lead(parts: Parts) {
     let mut guard = ClockGuard::new(parts.handle.clock());
     let mut applied = parts.handle.applied();
     let mut compare_at = Instant::now() + COMPARE_EVERY;
@@ -301,7 +295,7 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
 }
 
 /// Reports once which rules version this coordinator supports.
-pub(crate) async fn support(handle: Handle, stop: CancellationToken) {
+pub(crate) async fn support(handle: Handle) {
     let coordinator = handle.own();
     loop {
         let known = handle.machine(move |machine| {
@@ -312,16 +306,12 @@ pub(crate) async fn support(handle: Handle, stop: CancellationToken) {
             Ok(Some(_)) => {
                 let version = MachineVersion::SUPPORTED;
                 let asked = Submission::internally(Body::Support { coordinator, version });
-                let proposed = stop.run_until_cancelled(Box::pin(handle.propose(asked)));
-                if let Some(Err(error)) = proposed.await {
+                if let Err(error) = Box::pin(handle.propose(asked)).await {
                     tracing::debug!(%error, "the supported version is not reported yet");
                 }
             }
             Ok(None) | Err(_) => {}
         }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = sleep_until(Instant::now() + LOOK_EVERY) => {}
-        }
+        sleep_until(Instant::now() + LOOK_EVERY).await;
     }
 }

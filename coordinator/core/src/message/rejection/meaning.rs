@@ -10,7 +10,7 @@ use crate::message::budget_key::BudgetKey;
 use crate::message::rejection::{CLOSING_RULE, Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
 
 impl Rejection {
-    /// Returns the stable reason code. Keep it in step with the coordinator's error table.
+    /// Returns the stable reason code. Clients get it as the error's reason.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
