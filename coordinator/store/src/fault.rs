@@ -123,7 +123,7 @@ impl Fault {
 }
 
 /// The cell to which all parts of a store report faults. Cheap to clone.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct FaultCell {
     first: watch::Sender<Option<Arc<Fault>>>,
 }
@@ -131,7 +131,7 @@ pub struct FaultCell {
 impl FaultCell {
     /// Creates an empty cell.
     pub fn new() -> Self {
-        Self { first: watch::Sender::new(None) }
+        Self::default()
     }
 
     /// Reports a fault and returns the first one. Later faults are usually its consequences.
@@ -167,12 +167,6 @@ impl FaultCell {
     /// Returns a watch that resolves at the first fault.
     pub fn watch(&self) -> FaultWatch {
         FaultWatch { first: self.first.subscribe() }
-    }
-}
-
-impl Default for FaultCell {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -49,7 +49,7 @@ pub fn append(message: &Append<'_>) -> Vec<u8> {
     to.count(message.entries.len());
     let first = message.previous.map_or(0, |(_, index)| index + 1);
     for ((term, payload), index) in message.entries.iter().zip(first..) {
-        place(&mut to, &(*term, index));
+        place(&(*term, index), &mut to);
         match payload {
             Payload::Command(command) => {
                 to.u8(NORMAL);
@@ -81,7 +81,7 @@ pub fn rewritten(
     to.count(count);
     for _ in 0..count {
         let at = read_place(&mut from)?;
-        place(&mut to, &at);
+        place(&at, &mut to);
         let payload = from.u8("payload")?;
         to.u8(payload);
         match payload {
@@ -197,7 +197,7 @@ fn skip_vote(from: &mut Reader<'_>) -> Result<(), CodecError> {
     from.flag("elected").map(drop)
 }
 
-fn place(to: &mut Writer, (term, index): &Place) {
+fn place((term, index): &Place, to: &mut Writer) {
     to.u64(*term);
     to.u64(*index);
 }

@@ -22,6 +22,7 @@ use quorate_store::{
     Disk, HeadRequest, Leaves, MachineHandle, OpenOptions, PeerNode, Proposed, SignOnce, Store,
     StoreFile, StoreGuard, WriterMode,
 };
+use redb::{Builder, Database, DatabaseError};
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
@@ -165,8 +166,8 @@ impl RestoredDisk {
 }
 
 impl SimulatedDisk for RestoredDisk {
-    fn backend(&self, file: StoreFile) -> Box<dyn redb::StorageBackend> {
-        self.of(file).backend(file)
+    fn database(&self, file: StoreFile, builder: &Builder) -> Result<Database, DatabaseError> {
+        self.of(file).database(file, builder)
     }
 
     fn exists(&self, file: StoreFile) -> bool {

@@ -52,12 +52,12 @@ impl Writer {
     }
 
     /// Writes `0`, or `1` and the value.
-    pub fn option<T>(&mut self, value: Option<&T>, write: impl FnOnce(&mut Self, &T)) {
+    pub fn option<T>(&mut self, value: Option<&T>, write: impl FnOnce(&T, &mut Self)) {
         match value {
             None => self.u8(0),
             Some(value) => {
                 self.u8(1);
-                write(self, value);
+                write(value, self);
             }
         }
     }

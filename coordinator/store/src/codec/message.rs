@@ -7,7 +7,6 @@ use openraft::raft::{
 };
 use openraft::vote::RaftLeaderId;
 
-use super::raft::{read_entry, read_log_id, read_log_id_option, write_entry, write_log_id};
 use super::{APPEND_ENTRIES_MAX, CodecError, Kind, Reader, Record, Writer};
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
@@ -22,23 +21,23 @@ impl Record for AppendEntriesRequest<TypeConfig> {
 
     fn write(&self, to: &mut Writer) {
         self.vote.write(to);
-        to.option(self.prev_log_id.as_ref(), write_log_id);
+        to.option(self.prev_log_id.as_ref(), LogId::write);
         to.count(self.entries.len());
         for entry in &self.entries {
-            write_entry(to, entry);
+            entry.write(to);
         }
-        to.option(self.leader_commit.as_ref(), write_log_id);
+        to.option(self.leader_commit.as_ref(), LogId::write);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
         let vote = Vote::read(from)?;
-        let prev_log_id = read_log_id_option(from, "previous log id")?;
+        let prev_log_id = from.option("previous log id", LogId::read)?;
         let count = from.count("entries", APPEND_ENTRIES_MAX)?;
         let mut entries = Vec::with_capacity(count);
         for _ in 0..count {
-            entries.push(read_entry(from)?);
+            entries.push(Entry::read(from)?);
         }
-        let leader_commit = read_log_id_option(from, "commit")?;
+        let leader_commit = from.option("commit", LogId::read)?;
         let request = Self { vote, prev_log_id, entries, leader_commit };
         check_append(&request)?;
         Ok(request)
@@ -84,11 +83,11 @@ impl Record for StreamAppendAnswer {
         match &self.0 {
             Ok(matching) => {
                 to.u8(OK);
-                to.option(matching.as_ref(), write_log_id);
+                to.option(matching.as_ref(), LogId::write);
             }
             Err(StreamAppendError::Conflict(at)) => {
                 to.u8(CONFLICT);
-                write_log_id(to, at);
+                at.write(to);
             }
             Err(StreamAppendError::HigherVote(vote)) => {
                 to.u8(HIGHER_VOTE);
@@ -99,8 +98,8 @@ impl Record for StreamAppendAnswer {
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
         Ok(Self(match from.u8("append answer")? {
-            OK => Ok(read_log_id_option(from, "matching log id")?),
-            CONFLICT => Err(StreamAppendError::Conflict(read_log_id(from)?)),
+            OK => Ok(from.option("matching log id", LogId::read)?),
+            CONFLICT => Err(StreamAppendError::Conflict(LogId::read(from)?)),
             HIGHER_VOTE => Err(StreamAppendError::HigherVote(Vote::read(from)?)),
             found => return Err(CodecError::Tag { field: "append answer", found }),
         }))
@@ -112,7 +111,7 @@ impl Record for VoteRequest<TypeConfig> {
 
     fn write(&self, to: &mut Writer) {
         self.vote.write(to);
-        to.option(self.last_log_id.as_ref(), write_log_id);
+        to.option(self.last_log_id.as_ref(), LogId::write);
         to.u8(u8::from(self.leadership_transfer_from.is_some()));
     }
 
@@ -124,7 +123,7 @@ impl Record for VoteRequest<TypeConfig> {
                 reason: "a candidate is not elected yet",
             });
         }
-        let last_log_id = read_log_id_option(from, "last log id")?;
+        let last_log_id = from.option("last log id", LogId::read)?;
         // The wire has only a flag. The candidate's own vote stands for it, and overrides no lease
         // because it is not committed. The receiver replaces it by the announcing leader's vote.
         let leadership_transfer_from = from.flag("leadership transfer")?.then_some(vote);
@@ -138,13 +137,13 @@ impl Record for VoteResponse<TypeConfig> {
     fn write(&self, to: &mut Writer) {
         self.vote.write(to);
         to.u8(u8::from(self.vote_granted));
-        to.option(self.last_log_id.as_ref(), write_log_id);
+        to.option(self.last_log_id.as_ref(), LogId::write);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
         let vote = Vote::read(from)?;
         let vote_granted = from.flag("vote granted")?;
-        let last_log_id = read_log_id_option(from, "last log id")?;
+        let last_log_id = from.option("last log id", LogId::read)?;
         Ok(Self { vote, vote_granted, last_log_id })
     }
 }
@@ -155,13 +154,13 @@ impl Record for TransferLeaderRequest<TypeConfig> {
     fn write(&self, to: &mut Writer) {
         self.from_leader().write(to);
         to.u64(*self.to_node_id());
-        to.option(self.last_log_id(), write_log_id);
+        to.option(self.last_log_id(), LogId::write);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
         let leader = Vote::read(from)?;
         let target = from.number("target node")?;
-        let last_log_id = read_log_id_option(from, "last log id")?;
+        let last_log_id = from.option("last log id", LogId::read)?;
         Ok(Self::new(leader, target, last_log_id))
     }
 }
@@ -183,8 +182,8 @@ impl Record for TransferLeaderAnswer {
             }
             Err(TransferLeaderError::LogNotFlushed { expected, actual }) => {
                 to.u8(NOT_FLUSHED);
-                to.option(expected.as_ref(), write_log_id);
-                to.option(actual.as_ref(), write_log_id);
+                to.option(expected.as_ref(), LogId::write);
+                to.option(actual.as_ref(), LogId::write);
             }
         }
     }
@@ -198,8 +197,8 @@ impl Record for TransferLeaderAnswer {
                 Err(TransferLeaderError::VoteChanged { expected, actual })
             }
             NOT_FLUSHED => {
-                let expected = read_log_id_option(from, "expected log id")?;
-                let actual = read_log_id_option(from, "actual log id")?;
+                let expected = from.option("expected log id", LogId::read)?;
+                let actual = from.option("actual log id", LogId::read)?;
                 Err(TransferLeaderError::LogNotFlushed { expected, actual })
             }
             found => return Err(CodecError::Tag { field: "transfer answer", found }),
@@ -226,10 +225,10 @@ impl Record for ReadLogId {
     const KIND: Kind = Kind::ReadLogId;
 
     fn write(&self, to: &mut Writer) {
-        write_log_id(to, self.log_id());
+        self.log_id().write(to);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
-        read_log_id(from).map(ReadLogId::from_log_id)
+        LogId::read(from).map(ReadLogId::from_log_id)
     }
 }

@@ -22,33 +22,18 @@ const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
-pub(super) fn write_log_id(to: &mut Writer, id: &LogId) {
-    to.u64(id.leader_id.term);
-    to.u64(id.index);
-}
-
-pub(super) fn read_log_id(from: &mut Reader<'_>) -> Result<LogId, CodecError> {
-    let term = from.number("term")?;
-    let index = from.number("index")?;
-    Ok(LogId::new_term_index(term, index))
-}
-
-pub(super) fn read_log_id_option(
-    from: &mut Reader<'_>,
-    field: &'static str,
-) -> Result<Option<LogId>, CodecError> {
-    from.option(field, read_log_id)
-}
-
 impl Record for LogId {
     const KIND: Kind = Kind::LogId;
 
     fn write(&self, to: &mut Writer) {
-        write_log_id(to, self);
+        to.u64(self.leader_id.term);
+        to.u64(self.index);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
-        read_log_id(from)
+        let term = from.number("term")?;
+        let index = from.number("index")?;
+        Ok(LogId::new_term_index(term, index))
     }
 }
 
@@ -130,12 +115,12 @@ fn read_membership(from: &mut Reader<'_>) -> Result<Membership, CodecError> {
 }
 
 fn write_stored_membership(to: &mut Writer, stored: &StoredMembership) {
-    to.option(stored.log_id().as_ref(), write_log_id);
+    to.option(stored.log_id().as_ref(), LogId::write);
     write_membership(to, stored.membership());
 }
 
 fn read_stored_membership(from: &mut Reader<'_>) -> Result<StoredMembership, CodecError> {
-    let log_id = read_log_id_option(from, "membership log id")?;
+    let log_id = from.option("membership log id", LogId::read)?;
     let membership = read_membership(from)?;
     Ok(StoredMembership::new(log_id, membership))
 }
@@ -148,45 +133,6 @@ pub(crate) fn entry_bytes(entry: &Entry) -> usize {
         EntryPayload::Normal(proposed) => HEADER + proposed.bytes().len(),
         EntryPayload::Membership(_) => HEADER + MEMBERSHIP_NODES_MAX * (NODE_NAME_BYTES_MAX + 28),
     }
-}
-
-pub(super) fn write_entry(to: &mut Writer, entry: &Entry) {
-    write_log_id(to, &entry.log_id);
-    match &entry.payload {
-        EntryPayload::Blank => to.u8(BLANK),
-        EntryPayload::Normal(proposed) => {
-            to.u8(NORMAL);
-            to.bytes(proposed.bytes());
-        }
-        EntryPayload::Membership(membership) => {
-            to.u8(MEMBERSHIP);
-            write_membership(to, membership);
-        }
-    }
-}
-
-pub(super) fn read_entry(from: &mut Reader<'_>) -> Result<Entry, CodecError> {
-    let log_id = read_log_id(from)?;
-    let payload = match from.u8("payload")? {
-        BLANK => EntryPayload::Blank,
-        NORMAL => {
-            let bytes = from.bytes("command", COMMAND_BYTES_MAX)?;
-            let command = Command::decode(bytes).map_err(command_refused)?;
-            EntryPayload::Normal(Proposed::decoded(command, bytes))
-        }
-        MEMBERSHIP => {
-            let membership = read_membership(from)?;
-            if membership.get_joint_config().is_empty() {
-                return Err(CodecError::Inconsistent {
-                    field: "membership",
-                    reason: "an entry's membership has voters",
-                });
-            }
-            EntryPayload::Membership(membership)
-        }
-        found => return Err(CodecError::Tag { field: "payload", found }),
-    };
-    Ok(Entry { log_id, payload })
 }
 
 fn command_refused(refused: CommandError) -> CodecError {
@@ -204,11 +150,42 @@ impl Record for Entry {
     const KIND: Kind = Kind::Entry;
 
     fn write(&self, to: &mut Writer) {
-        write_entry(to, self);
+        self.log_id.write(to);
+        match &self.payload {
+            EntryPayload::Blank => to.u8(BLANK),
+            EntryPayload::Normal(proposed) => {
+                to.u8(NORMAL);
+                to.bytes(proposed.bytes());
+            }
+            EntryPayload::Membership(membership) => {
+                to.u8(MEMBERSHIP);
+                write_membership(to, membership);
+            }
+        }
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
-        read_entry(from)
+        let log_id = LogId::read(from)?;
+        let payload = match from.u8("payload")? {
+            BLANK => EntryPayload::Blank,
+            NORMAL => {
+                let bytes = from.bytes("command", COMMAND_BYTES_MAX)?;
+                let command = Command::decode(bytes).map_err(command_refused)?;
+                EntryPayload::Normal(Proposed::decoded(command, bytes))
+            }
+            MEMBERSHIP => {
+                let membership = read_membership(from)?;
+                if membership.get_joint_config().is_empty() {
+                    return Err(CodecError::Inconsistent {
+                        field: "membership",
+                        reason: "an entry's membership has voters",
+                    });
+                }
+                EntryPayload::Membership(membership)
+            }
+            found => return Err(CodecError::Tag { field: "payload", found }),
+        };
+        Ok(Entry { log_id, payload })
     }
 }
 
@@ -216,12 +193,12 @@ impl Record for SnapshotMeta {
     const KIND: Kind = Kind::SnapshotMeta;
 
     fn write(&self, to: &mut Writer) {
-        to.option(self.last_log_id.as_ref(), write_log_id);
+        to.option(self.last_log_id.as_ref(), LogId::write);
         write_stored_membership(to, &self.last_membership);
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
-        let last_log_id = read_log_id_option(from, "snapshot log id")?;
+        let last_log_id = from.option("snapshot log id", LogId::read)?;
         let last_membership = read_stored_membership(from)?;
         if last_membership.log_id().as_ref() > last_log_id.as_ref() {
             return Err(CodecError::Inconsistent {

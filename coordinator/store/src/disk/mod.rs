@@ -11,7 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use redb::{BackendError, Database, DatabaseError, StorageBackend};
+use redb::{Builder, Database, DatabaseError};
 
 /// One of the three redb files in a coordinator's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
@@ -50,8 +50,8 @@ impl StoreFile {
 
 /// A simulated disk for crash tests and the simulation.
 pub trait SimulatedDisk: fmt::Debug + Send + Sync {
-    /// Opens the storage behind one file; empty if it was never written.
-    fn backend(&self, file: StoreFile) -> Box<dyn StorageBackend>;
+    /// Opens one file; empty if it was never written.
+    fn database(&self, file: StoreFile, builder: &Builder) -> Result<Database, DatabaseError>;
     /// Returns whether the file was ever created.
     fn exists(&self, file: StoreFile) -> bool;
 }
@@ -98,7 +98,7 @@ impl Disk {
                 std::fs::OpenOptions::new().write(true).create_new(true).open(&path)?;
                 builder.create(path)
             }
-            Disk::Simulated(disk) => builder.create_with_backend(BoxedBackend(disk.backend(file))),
+            Disk::Simulated(disk) => disk.database(file, &builder),
         }
     }
 
@@ -108,9 +108,7 @@ impl Disk {
         builder.set_cache_size(file.cache_bytes());
         match self {
             Disk::Directory(directory) => builder.open(directory.join(file.file_name())),
-            Disk::Simulated(disk) if disk.exists(file) => {
-                builder.create_with_backend(BoxedBackend(disk.backend(file)))
-            }
+            Disk::Simulated(disk) if disk.exists(file) => disk.database(file, &builder),
             Disk::Simulated(_) => Err(io::Error::from(io::ErrorKind::NotFound).into()),
         }
     }
@@ -142,35 +140,5 @@ impl Disk {
             Disk::Directory(directory) => Some(directory),
             Disk::Simulated(_) => None,
         }
-    }
-}
-
-/// redb takes a backend by type; this one takes it by value.
-#[derive(Debug)]
-struct BoxedBackend(Box<dyn StorageBackend>);
-
-impl StorageBackend for BoxedBackend {
-    fn len(&self) -> Result<u64, BackendError> {
-        self.0.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        self.0.read(offset, out)
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), BackendError> {
-        self.0.set_len(len)
-    }
-
-    fn sync_data(&self) -> Result<(), BackendError> {
-        self.0.sync_data()
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
-        self.0.write(offset, data)
-    }
-
-    fn close(&self) -> Result<(), BackendError> {
-        self.0.close()
     }
 }

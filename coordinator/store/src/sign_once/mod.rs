@@ -59,35 +59,10 @@ pub struct SignOnce {
 const QUEUE_MAX: usize = 64;
 
 enum Request {
-    Cosign {
-        request: HeadRequest,
-        dates: Dates,
-        tree: Box<LeavesView>,
-        answer: Answer<Cosignature>,
-    },
-    LogLine {
-        checkpoint: Checkpoint,
-        tree: Box<LeavesView>,
-        answer: Answer<Option<SignatureLine>>,
-    },
-    Refuse {
-        refusal: Refusal,
-        time: CosignTime,
-        answer: Answer<Signed<Refusal>>,
-    },
-    Head {
-        answer: Answer<Option<SignedHead>>,
-    },
-    Refusals {
-        answer: Answer<Vec<RefusedLeaf>>,
-    },
-    Evidence {
-        answer: Answer<Vec<ForkEvidence>>,
-    },
+    /// Uses the file and answers the caller.
+    Work(Box<dyn FnOnce(&mut Owner) + Send>),
     Stop,
 }
-
-type Answer<T> = oneshot::Sender<Result<T, SignRefused>>;
 
 impl SignOnce {
     /// Cosigns a head unless it conflicts with an earlier signature. `tree` is this replica's own
@@ -100,8 +75,7 @@ impl SignOnce {
         request: HeadRequest,
         tree: LeavesView,
     ) -> Result<Cosignature, SignRefused> {
-        let tree = Box::new(tree);
-        self.ask(|answer| Request::Cosign { request, dates: Dates::Rising, tree, answer }).await
+        self.ask(move |file| file.cosign(&request, &tree)).await
     }
 
     /// Cosigns like [`cosign`](Self::cosign), but also with an earlier date than the recorded one.
@@ -115,8 +89,7 @@ impl SignOnce {
         request: HeadRequest,
         tree: LeavesView,
     ) -> Result<Cosignature, SignRefused> {
-        let tree = Box::new(tree);
-        self.ask(|answer| Request::Cosign { request, dates: Dates::Any, tree, answer }).await
+        self.ask(move |file| file.cosign_dated(&request, Dates::Any, &tree)).await
     }
 
     /// Signs `checkpoint` with a plain log line, or returns `None` unless it is a prefix of the head
@@ -129,8 +102,7 @@ impl SignOnce {
         checkpoint: Checkpoint,
         tree: LeavesView,
     ) -> Result<Option<SignatureLine>, SignRefused> {
-        let tree = Box::new(tree);
-        self.ask(|answer| Request::LogLine { checkpoint, tree, answer }).await
+        self.ask(move |file| file.log_line(&checkpoint, &tree)).await
     }
 
     /// Signs the refusal of one decision, or returns the refusal of that leaf which was signed
@@ -144,22 +116,22 @@ impl SignOnce {
         refusal: Refusal,
         time: CosignTime,
     ) -> Result<Signed<Refusal>, SignRefused> {
-        self.ask(|answer| Request::Refuse { refusal, time, answer }).await
+        self.ask(move |file| file.refuse(refusal, time)).await
     }
 
     /// Returns the last signed head, which is compared with peers' answers after a start.
     pub async fn head(&self) -> Result<Option<SignedHead>, SignRefused> {
-        self.ask(|answer| Request::Head { answer }).await
+        self.ask(|file| Ok(file.head()?)).await
     }
 
     /// Returns every refusal signed so far, by leaf.
     pub async fn refusals(&self) -> Result<Vec<RefusedLeaf>, SignRefused> {
-        self.ask(|answer| Request::Refusals { answer }).await
+        self.ask(|file| Ok(file.refusals()?)).await
     }
 
     /// Returns the evidence of detected forks. Any entry needs investigation.
     pub async fn evidence(&self) -> Result<Vec<ForkEvidence>, SignRefused> {
-        self.ask(|answer| Request::Evidence { answer }).await
+        self.ask(|file| Ok(file.evidence()?)).await
     }
 
     /// Returns the key this store signs with.
@@ -167,10 +139,16 @@ impl SignOnce {
         &self.key
     }
 
-    async fn ask<T>(&self, request: impl FnOnce(Answer<T>) -> Request) -> Result<T, SignRefused> {
+    /// Runs `act` on the file, in its turn.
+    async fn ask<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&mut SignOnceFile) -> Result<T, SignOnceError> + Send + 'static,
+    ) -> Result<T, SignRefused> {
         self.fault.check()?;
         let (answer, answered) = oneshot::channel();
-        self.requests.send(request(answer)).await.map_err(|_| SignRefused::Closed)?;
+        // A signature is stored, so a caller that went away can ask again.
+        let work = move |owner: &mut Owner| drop(answer.send(owner.guarded(act)));
+        self.requests.send(Request::Work(Box::new(work))).await.map_err(|_| SignRefused::Closed)?;
         answered.await.map_err(|_| self.gone())?
     }
 
@@ -211,19 +189,16 @@ pub(crate) fn start(
         WriterMode::Thread => {
             let thread = std::thread::Builder::new().name(format!("write {}", StoreFile::SignOnce));
             WorkerHandle::Thread(thread.spawn(move || {
-                while let Some(request) = queue.blocking_recv() {
-                    if owner.serve(request).is_break() {
-                        return;
-                    }
+                while let Some(Request::Work(work)) = queue.blocking_recv() {
+                    work(&mut owner);
                 }
             })?)
         }
         WriterMode::Task { fsync } => WorkerHandle::Task(tokio::spawn(async move {
             while let Some(request) = queue.recv().await {
                 simulated_fsync(&fsync).await;
-                if owner.serve(request).is_break() {
-                    return;
-                }
+                let Request::Work(work) = request else { return };
+                work(&mut owner);
             }
         })),
     };
@@ -236,33 +211,7 @@ struct Owner {
 }
 
 impl Owner {
-    fn serve(&mut self, request: Request) -> std::ops::ControlFlow<()> {
-        match request {
-            Request::Cosign { request, dates, tree, answer } => {
-                let signed = self.guarded(|file| file.cosign_dated(&request, dates, &*tree));
-                // The signature is stored, so a caller that went away can ask again.
-                drop(answer.send(signed));
-            }
-            Request::LogLine { checkpoint, tree, answer } => {
-                drop(answer.send(self.guarded(|file| file.log_line(&checkpoint, &*tree))));
-            }
-            Request::Refuse { refusal, time, answer } => {
-                let refused = self.guarded(|file| file.refuse(refusal, time));
-                drop(answer.send(refused));
-            }
-            Request::Head { answer } => drop(answer.send(self.guarded(|file| Ok(file.head()?)))),
-            Request::Refusals { answer } => {
-                drop(answer.send(self.guarded(|file| Ok(file.refusals()?))));
-            }
-            Request::Evidence { answer } => {
-                drop(answer.send(self.guarded(|file| Ok(file.evidence()?))));
-            }
-            Request::Stop => return std::ops::ControlFlow::Break(()),
-        }
-        std::ops::ControlFlow::Continue(())
-    }
-
-    /// Runs `work` unless there is a fault, and raises one if the file fails.
+    /// Runs `act` unless there is a fault, and raises one if the file fails.
     fn guarded<T>(
         &mut self,
         act: impl FnOnce(&mut SignOnceFile) -> Result<T, SignOnceError>,

@@ -111,7 +111,7 @@ impl Record for RefusedLeaf {
     fn write(&self, to: &mut Writer) {
         to.bytes(self.refusal.text().as_bytes());
         write_line(to, &self.line);
-        to.option(self.settled.as_ref(), |to, size| to.u64(size.get()));
+        to.option(self.settled.as_ref(), |size, to| to.u64(size.get()));
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {

@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::sync::Mutex;
 
 use quorate_store::disk::{SimulatedDisk, StoreFile};
-use redb::{BackendError, StorageBackend};
+use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend};
 
 pub use self::chance::Chance;
 use self::image::{Image, UnsyncedWrite};
@@ -204,8 +204,8 @@ impl TornDisk {
 }
 
 impl SimulatedDisk for TornDisk {
-    fn backend(&self, file: StoreFile) -> Box<dyn StorageBackend> {
-        Box::new(self.open(file.file_name()))
+    fn database(&self, file: StoreFile, builder: &Builder) -> Result<Database, DatabaseError> {
+        builder.create_with_backend(self.open(file.file_name()))
     }
 
     fn exists(&self, file: StoreFile) -> bool {

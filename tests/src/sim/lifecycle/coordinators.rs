@@ -11,8 +11,8 @@ use quorate_coordinator::runtime::environment::{Environment, Storage};
 use quorate_rig::torn::TornDisk;
 use quorate_store::disk::SimulatedDisk;
 use quorate_store::{Disk, Store, StoreFile};
-use redb::StorageBackend;
 use redb::backends::FileBackend;
+use redb::{Builder, Database, DatabaseError};
 use tokio::sync::watch;
 use turmoil::Sim;
 
@@ -25,9 +25,9 @@ use crate::sim::genesis::host;
 struct Files(PathBuf);
 
 impl SimulatedDisk for Files {
-    fn backend(&self, file: StoreFile) -> Box<dyn StorageBackend> {
+    fn database(&self, file: StoreFile, builder: &Builder) -> Result<Database, DatabaseError> {
         let file = File::options().read(true).write(true).open(self.0.join(file.file_name()));
-        Box::new(FileBackend::new(file.expect("a store")))
+        builder.create_with_backend(FileBackend::new(file.expect("a store")))
     }
 
     fn exists(&self, file: StoreFile) -> bool {
