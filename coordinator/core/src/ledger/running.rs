@@ -144,18 +144,9 @@ fn write_decision<W: Write>(decision: &Decision, writer: &mut W) -> IoResult<()>
 }
 
 fn read_decision<R: Read>(reader: &mut R) -> IoResult<Decision> {
-    match Leaf::deserialize_reader(reader)? {
-        Leaf::Decision(decision) => Ok(decision),
-        Leaf::Charter(_)
-        | Leaf::Void(_)
-        | Leaf::Outcome(_)
-        | Leaf::Evidence(_)
-        | Leaf::Override(_)
-        | Leaf::Pause(_)
-        | Leaf::Act(_)
-        | Leaf::Incarnation(_) => Err(Error::new(
-            ErrorKind::InvalidData,
-            "the leaf that holds the slot is not a decision",
-        )),
-    }
+    let Leaf::Decision(decision) = Leaf::deserialize_reader(reader)? else {
+        let why = "the leaf that holds the slot is not a decision";
+        return Err(Error::new(ErrorKind::InvalidData, why));
+    };
+    Ok(decision)
 }

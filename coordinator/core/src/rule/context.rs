@@ -109,6 +109,13 @@ impl Context<'_> {
         self.circumstances.votes.binary_search_by_key(&wanted, |(by, said)| (by, *said)).is_ok()
     }
 
+    /// Returns the newest observation of `member`'s own agent, however old.
+    pub(crate) fn own_reports(&self, member: &MemberId) -> impl Iterator<Item = &Observe> {
+        let own =
+            self.charter().agents(&self.proposal.cluster).filter(move |it| it.member == *member);
+        own.filter_map(|line| self.observations.latest(line.key.name()))
+    }
+
     pub(crate) fn health(&self, member: &MemberId) -> Health {
         HealthView::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
     }

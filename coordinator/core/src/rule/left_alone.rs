@@ -41,13 +41,7 @@ fn out_of_service(context: &Context<'_>) -> Option<&'static str> {
         return None;
     }
     let member = proposal.target_member()?;
-    let mut own = context.charter().agents(&proposal.cluster).filter(|line| line.member == member);
-    let is_held = own.any(|line| {
-        context
-            .observations
-            .latest(line.key.name())
-            .is_some_and(|it| stopped(it, &member).is_some())
-    });
+    let is_held = context.own_reports(&member).any(|it| stopped(it, &member).is_some());
     let mut kinds = context.outages_of(&member).map(|(kind, _)| kind);
     let out = kinds.find(|kind| matches!(kind, Kind::BanPeer | Kind::IsolateMember));
     out.map(Kind::as_str).or(is_held.then_some("hold"))

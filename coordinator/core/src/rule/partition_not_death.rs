@@ -81,7 +81,8 @@ fn listed(context: &Context<'_>, set: &str) -> Vec<MemberId> {
     context.proposal.params(set).filter_map(|param| param.value.as_str().parse().ok()).collect()
 }
 
-fn no_sign_of_life(context: &Context<'_>, member: &MemberId) -> Result<(), Denial> {
+/// Refuses if the member was seen alive recently.
+pub(super) fn no_sign_of_life(context: &Context<'_>, member: &MemberId) -> Result<(), Denial> {
     let cluster = &context.proposal.cluster;
     let mut fresh = context.observations.fresh(cluster, context.freshness(), context.now);
     match fresh.find(|observe| seen(observe, member) == Some(Seen::Up)) {

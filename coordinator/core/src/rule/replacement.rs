@@ -22,10 +22,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if Readmission::is_replacement(context.charter(), context.proposal) {
         return Ok(());
     }
-    let is_held =
-        context.charter().agents(cluster).filter(|line| line.member == member).any(|line| {
-            observations.latest(line.key.name()).is_some_and(|it| stopped(it, &member).is_some())
-        });
+    let is_held = context.own_reports(&member).any(|it| stopped(it, &member).is_some());
     let since = observations.counts_silent_since(cluster, &member).unwrap_or(context.now);
     let allowed = since.saturating_add(context.grace());
     if is_held || context.now >= allowed {

@@ -15,7 +15,8 @@ use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::Span;
 
-use crate::observation::{Seen, fenced, seen, stopped};
+use super::partition_not_death::no_sign_of_life;
+use crate::observation::{fenced, stopped};
 use crate::rule::{Context, Denial};
 
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
@@ -31,7 +32,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
             How::Proof(digest) => ("proof", unless_among(digest, proofs_of(context, &member))),
         };
         let Some(standing) = standing else {
-            unseen(context, &member)?;
+            no_sign_of_life(context, &member)?;
             continue;
         };
         return Err(Denial::because("who", member)
@@ -41,31 +42,13 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     Ok(())
 }
 
-/// Refuses if the member was seen alive recently, which contradicts the stop.
-fn unseen(context: &Context<'_>, member: &MemberId) -> Result<(), Denial> {
-    let window = context.freshness();
-    let mut fresh = context.observations.fresh(&context.proposal.cluster, window, context.now);
-    let Some(alive) = fresh.find(|observe| seen(observe, member) == Some(Seen::Up)) else {
-        return Ok(());
-    };
-    let stale = alive.observed.saturating_add(window).saturating_add(Span::from_millis(1));
-    Err(Denial::because("who", member)
-        .and("seen_by", &alive.agent)
-        .and("when", alive.observed.utc())
-        .until(stale))
-}
-
 /// Returns `None` if `named` is among the current digests, or else those digests.
 fn unless_among(named: Digest, standing: Vec<Digest>) -> Option<Option<Digest>> {
     (!standing.contains(&named)).then(|| standing.first().copied())
 }
 
 fn stop_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {
-    let agents = context.charter().agents(&context.proposal.cluster);
-    agents
-        .filter(|agent| agent.member == *member)
-        .filter_map(|agent| stopped(context.observations.latest(agent.key.name())?, member))
-        .collect()
+    context.own_reports(member).filter_map(|report| stopped(report, member)).collect()
 }
 
 fn proofs_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {

@@ -50,14 +50,12 @@ pub(crate) fn already_so(context: &Context<'_>, need: ActionPurpose) -> Option<S
 /// Returns whether automation would restart `member` against the word of its own agent (rules version 4).
 fn is_spared(context: &Context<'_>, member: &MemberId) -> bool {
     let (charter, proposal) = (context.charter(), context.proposal);
-    let own = charter.agents(&proposal.cluster).filter(|line| line.member == *member);
-    let mut said = own.filter_map(|line| context.observations.latest(line.key.name()));
     charter.is_v4()
         && proposal.kind == Kind::Restart
         && context.is_automatic()
         && !proposal.is_planned_restart()
         && !mutant::is("own-agent-overruled")
-        && said.any(|observe| needs_no_restart(observe, member))
+        && context.own_reports(member).any(|observe| needs_no_restart(observe, member))
 }
 
 /// Returns whether this kind repairs or gives up its target, and so is needless once it works.

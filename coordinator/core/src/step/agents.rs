@@ -132,9 +132,7 @@ impl Step<'_> {
     /// Checks that a first claim is within the start window, by a live agent, in its turn, and not paused.
     fn check_start(&self, claim: &Claim) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
-        let Some(running) = ledger.running(&claim.cluster) else {
-            return Err(Rejection::SlotFree { cluster: claim.cluster.clone() });
-        };
+        let running = self.running(&claim.cluster)?;
         let (head, now) = (running.head(), self.now());
         let charter = ledger.charter();
         // A decision of an older charter must not start.

@@ -40,11 +40,8 @@ impl Step<'_> {
     pub(crate) fn amend(&mut self, charter: Signed<Charter>) -> Result<Outcome, Rejection> {
         let charter = canonical(charter)?;
         let have = charter.statement.epoch;
+        self.check_origin(&charter.statement.origin)?;
         let in_force = self.charter()?;
-        if charter.statement.origin != in_force.origin {
-            let (have, want) = (charter.statement.origin, in_force.origin.clone());
-            return Err(Rejection::WrongOrigin { have, want });
-        }
         if in_force.epoch.next() != Some(have) {
             let want = in_force.epoch.next().unwrap_or(in_force.epoch);
             return Err(Rejection::EpochMismatch { have, want });

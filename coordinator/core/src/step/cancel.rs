@@ -8,7 +8,7 @@ use crate::evaluate::cancel;
 use crate::message::outcome::{Ending, Outcome};
 use crate::message::rejection::Rejection;
 use crate::step::Step;
-use crate::step::decide::{refused_void, stale};
+use crate::step::decide::refused_void;
 
 impl Step<'_> {
     /// Cancels the decision in the slot. Claims are checked here, in log order, because one may have
@@ -19,12 +19,7 @@ impl Step<'_> {
         number: DecisionNumber,
     ) -> Result<Outcome, Rejection> {
         let (ledger, now) = (self.ledger()?, self.now());
-        let running = ledger
-            .running(cluster)
-            .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
-        if running.newest() != number {
-            return Err(stale(ledger, running, cluster, number));
-        }
+        let running = self.newest(cluster, number)?;
         let Some(due) = cancel::due(self.state, cluster, now) else {
             let why = if cancel::is_unclaimed(self.state, cluster)
                 || cancel::is_rest_unclaimed(self.state, cluster)

@@ -250,9 +250,7 @@ impl Step<'_> {
     ) -> Result<(Decision, LeafIndex), Rejection> {
         let now = self.now();
         let ledger = self.ledger()?;
-        let running = ledger
-            .running(cluster)
-            .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
+        let running = self.running(cluster)?;
         let head = running.head();
         // A re-issued declaration waits again: every gate has to learn the new token.
         let (not_before, expires) =
@@ -281,12 +279,7 @@ impl Step<'_> {
         number: DecisionNumber,
     ) -> Result<Outcome, Rejection> {
         let ledger = self.ledger()?;
-        let running = ledger
-            .running(cluster)
-            .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
-        if running.newest() != number {
-            return Err(stale(ledger, running, cluster, number));
-        }
+        let running = self.newest(cluster, number)?;
         let (have, want) = (running.head().epoch, ledger.history().epoch());
         if have != want {
             // R8: an action of an older epoch can only be abandoned.

@@ -30,7 +30,7 @@ use quorate_attest::note::SignatureLine;
 use quorate_attest::number::{DecisionNumber, Epoch, LeafIndex};
 use quorate_attest::signed::{Signatures, Signed};
 
-use crate::ledger::{Ledger, LedgerRefused};
+use crate::ledger::{Ledger, LedgerRefused, Running};
 use crate::message::command::{MachineVersion, Request};
 use crate::message::effect::{Alarm, Effect};
 use crate::message::outcome::{Ending, Outcome};
@@ -89,6 +89,21 @@ impl<'a> Step<'a> {
 
     fn charter(&self) -> Result<&Charter, Rejection> {
         self.ledger().map(Ledger::charter)
+    }
+
+    /// Returns the action that holds the cluster's slot.
+    fn running(&self, cluster: &ClusterId) -> Result<&Running, Rejection> {
+        let running = self.ledger()?.running(cluster);
+        running.ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })
+    }
+
+    /// Returns that action if `number` is its newest decision.
+    fn newest(&self, cluster: &ClusterId, number: DecisionNumber) -> Result<&Running, Rejection> {
+        let running = self.running(cluster)?;
+        if running.newest() != number {
+            return Err(decide::stale(self.ledger()?, running, cluster, number));
+        }
+        Ok(running)
     }
 
     /// Checks that a statement is for this log.

@@ -74,9 +74,7 @@ impl Step<'_> {
     fn void_refused(&mut self, refusal: &Refusal) -> Result<LeafIndex, Rejection> {
         let ledger = self.ledger()?;
         let cluster = &refusal.cluster;
-        let running = ledger
-            .running(cluster)
-            .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
+        let running = self.running(cluster)?;
         let cause = match self.state.refusals.cause(refusal.leaf) {
             Some(Cause::Vetoed) => VoidCause::Vetoed,
             Some(Cause::Contradicted | Cause::Clock) | None => VoidCause::Superseded,

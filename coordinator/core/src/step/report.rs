@@ -10,7 +10,6 @@ use quorate_attest::evidence::EvidenceKind;
 use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::leaf::{Leaf, Outcome as OutcomeLeaf};
 use quorate_attest::mutant;
-use quorate_attest::note::Note;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::signed::Signed;
 
@@ -93,9 +92,9 @@ impl Step<'_> {
     ) -> Option<LeafIndex> {
         let line = second.lines.first()?;
         let key = self.charter().ok()?.agent_of_line(line)?.clone();
-        let note = |signed: &Signed<Report>| -> Note { signed.note() };
+
         // Evidence already on record stays the one leaf of its kind.
-        self.evidence(EvidenceKind::Report, &key, note(first), note(second)).ok()
+        self.evidence(EvidenceKind::Report, &key, first.note(), second.note()).ok()
     }
 
     /// Checks that the report is by an executor of the decision in the slot.
