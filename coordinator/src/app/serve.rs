@@ -235,12 +235,9 @@ impl ListenerPlan<'_> {
         let raft = raft_server::RaftServer::new(self.server.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let exchange = ExchangeService::new(ExchangeServer::new(
-            self.context.handle.clone(),
-            self.context.signer.clone(),
-            self.context.verifiers.clone(),
-        ))
-        .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
+        let Context { handle, signer, verifiers, .. } = self.context.clone();
+        let exchange = ExchangeService::new(ExchangeServer { handle, signer, verifiers })
+            .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
         let evidence = EvidenceCopiesServer::new(self.context.clone())
             .max_decoding_message_size(grpc::REQUEST_BYTES_MAX);
         let amendments = AmendmentsServer::new(self.context.clone())

@@ -26,7 +26,7 @@ use crate::{
     admission::Verifiers,
     replica::{
         handle::Handle,
-        raft::server::{certified_peer, peer_of, refuse},
+        raft::server::{certified_peer, check_envelope, peer_of},
         verify::verified,
     },
     transport::peers::Peers,
@@ -160,17 +160,12 @@ async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
 /// The exchange service of one coordinator.
 #[derive(Clone)]
 pub(crate) struct ExchangeServer {
-    handle: Handle,
-    signer: SignerHandle,
-    verifiers: Verifiers,
+    pub(crate) handle: Handle,
+    pub(crate) signer: SignerHandle,
+    pub(crate) verifiers: Verifiers,
 }
 
 impl ExchangeServer {
-    /// Serves what `signer` knows.
-    pub(crate) fn new(handle: Handle, signer: SignerHandle, verifiers: Verifiers) -> Self {
-        Self { handle, signer, verifiers }
-    }
-
     async fn own_newest(&self) -> Bytes {
         let newest = self.signer.newest_of(self.handle.own()).await;
         newest.map(|head| Bytes::from(head.to_bytes())).unwrap_or_default()
@@ -186,8 +181,7 @@ impl exchange_server::Exchange for ExchangeServer {
     ) -> Result<Response<OfferResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let offer = request.into_inner();
-        let envelopes = self.handle.peers().envelopes();
-        envelopes.check_envelope(peer, offer.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        check_envelope(&self.handle, peer, offer.envelope.as_ref())?;
         for note in offer.heads.iter().take(ITEMS_MAX) {
             let head = CosignedHead::parse(note);
             let head = head.map_err(|refused| Status::invalid_argument(refused.to_string()))?;
@@ -219,8 +213,7 @@ impl exchange_server::Exchange for ExchangeServer {
     ) -> Result<Response<FetchResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let fetch = request.into_inner();
-        let envelopes = self.handle.peers().envelopes();
-        envelopes.check_envelope(peer, fetch.envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        check_envelope(&self.handle, peer, fetch.envelope.as_ref())?;
         let head = self.signer.head_at(fetch.size).await;
         let refusals = self.signer.refusals();
         let refusals = bounded(refusals.iter().map(Signed::to_bytes));
@@ -240,10 +233,7 @@ impl exchange_server::Exchange for ExchangeServer {
         if !self.handle.may_be_behind() {
             self.handle.authorize_peer(peer)?;
         }
-        let envelopes = self.handle.peers().envelopes();
-        envelopes
-            .check_envelope(peer, request.get_ref().envelope.as_ref())
-            .map_err(|no| refuse(peer, &no))?;
+        check_envelope(&self.handle, peer, request.get_ref().envelope.as_ref())?;
         let head = self.signer.newest_of(peer).await;
         let (acknowledged_index, voted_term) = self.handle.acknowledged_by(peer);
         Ok(Response::new(OwnHeadResponse {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use metrics::gauge;
 use tokio::time::Instant;
 
-use super::{shown::precise, task::Task};
+use super::task::Task;
+use crate::telemetry::float;
 
 /// The interval between two log lines about a long verification.
 const TELL_EVERY: Duration = Duration::from_secs(5);
@@ -32,7 +33,7 @@ impl Task {
             && verified >= self.signed.max(1)
             && self.is_accepted(self.handle.clock().now());
         gauge!("quorate_cosigner_ready").set(f64::from(u8::from(can_cosign)));
-        gauge!("quorate_log_verified_size").set(precise(verified));
+        gauge!("quorate_log_verified_size").set(float(verified));
         self.progress.send_replace(Progress { can_cosign, verifying, resumed: self.resumed });
         let Some(percent) = verifying else {
             self.told_at = None;

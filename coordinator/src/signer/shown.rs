@@ -12,6 +12,7 @@ use super::{
     exchange::{Outbox, bounded},
     task::Task,
 };
+use crate::telemetry::float;
 
 /// Kept heads are written at most this often.
 const KEEP_EVERY: Duration = Duration::from_millis(500);
@@ -60,13 +61,13 @@ impl Task {
             calm: self.liveness.marked(),
             refusals: self.known_refusals().into(),
         };
-        gauge!("quorate_log_certified_size").set(precise(self.tracker.certified_size()));
+        gauge!("quorate_log_certified_size").set(float(self.tracker.certified_size()));
         if let Some(calm) = state.calm {
-            gauge!("quorate_clock_calm_timestamp_seconds").set(precise(calm.get() / 1_000));
+            gauge!("quorate_clock_calm_timestamp_seconds").set(float(calm.get() / 1_000));
         }
         if let Some(certified) = self.tracker.certified() {
             let time = certified.verified.as_of().get();
-            gauge!("quorate_log_certified_timestamp_seconds").set(precise(time));
+            gauge!("quorate_log_certified_timestamp_seconds").set(float(time));
         }
         self.state.send_if_modified(|before| {
             let changed = *before != state;
@@ -101,10 +102,4 @@ impl Task {
 pub(super) enum KeepNow {
     Always,
     IfDue,
-}
-
-/// Converts a count for Prometheus; exact up to 2^53.
-#[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
-pub(super) fn precise(count: u64) -> f64 {
-    count as f64
 }

@@ -52,6 +52,12 @@ pub fn set_dropped_log_lines(total: u64) {
     metrics::counter!("quorate_log_lines_dropped_total").absolute(total);
 }
 
+/// Converts a count for Prometheus; exact up to 2^53.
+#[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
+pub(crate) fn float(count: u64) -> f64 {
+    count as f64
+}
+
 /// The interval at which histogram samples are bucketed.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 

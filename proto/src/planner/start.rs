@@ -70,11 +70,13 @@ pub enum StartEvidence {
 }
 
 /// The stage of a member that is not ready for a start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Pending {
     /// The agent has not signed a stop.
+    #[display("stopping")]
     Stopping,
     /// The agent is reading the disk.
+    #[display("reading its disk")]
     Reading,
 }
 

@@ -1,5 +1,6 @@
 //! One step of a recovery: what is done, where, and under which condition.
 
+use quorate_attest::declaration::ON_DECISION;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::preflight::Loss;
 use quorate_attest::start::StartKind;
@@ -234,15 +235,19 @@ words! {
 }
 
 /// The trouble that a hold or a restart answers, which becomes its signed reason.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum Symptom {
     /// The cluster has lost its quorum.
+    #[display("quorum lost")]
     QuorumLost,
     /// The member does not answer.
+    #[display("does not answer")]
     NoAnswer,
     /// The member answers, but does not participate.
+    #[display("does not participate")]
     Idle,
     /// The member runs on emptied, rolled-back or foreign data.
+    #[display("wrong data")]
     WrongData,
 }
 
@@ -285,14 +290,18 @@ pub struct LeftOut {
 }
 
 /// The evidence that a member has stopped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum StopEvidence {
     /// The member's agent signs that it has stopped the member.
+    #[display("stop")]
     SignedStop,
     /// The member's agent stops the member once the declaration is decided, and signs that.
+    #[display("{ON_DECISION}")]
     OnDecision,
     /// A fencing device reports the host as off.
+    #[display("proof")]
     Proof,
     /// The operators attest that the host is powered off.
+    #[display("attest:powered-off")]
     Attested,
 }

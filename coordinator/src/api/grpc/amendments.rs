@@ -27,7 +27,7 @@ use crate::{
         handle::Handle,
         raft::{
             roster::Charters,
-            server::{certified_peer, refuse},
+            server::{certified_peer, check_envelope},
         },
     },
     storage::catalog,
@@ -52,8 +52,7 @@ impl Amendments for Context {
         let handle = &self.handle;
         let peer = certified_peer(&request, handle)?;
         let PresentRequest { envelope, charter } = request.into_inner();
-        let envelopes = handle.peers().envelopes();
-        envelopes.check_envelope(peer, envelope.as_ref()).map_err(|no| refuse(peer, &no))?;
+        check_envelope(handle, peer, envelope.as_ref())?;
         // A replica that has a leader gets every amendment in force through Raft.
         let is_behind = handle.may_be_behind();
         if is_behind && !charter.is_empty() {

@@ -25,7 +25,7 @@ use super::{Context, parse};
 use crate::replica::{
     error::malformed,
     handle::Handle,
-    raft::server::{peer_of, refuse},
+    raft::server::{check_envelope, peer_of},
 };
 
 /// The timeout of one call to a peer.
@@ -115,12 +115,7 @@ impl Context {
         request: &Request<T>,
         envelope: Option<&Envelope>,
     ) -> Result<(), Status> {
-        let peer = peer_of(request, &self.handle)?;
-        self.handle
-            .peers()
-            .envelopes()
-            .check_envelope(peer, envelope)
-            .map_err(|no| refuse(peer, &no))
+        check_envelope(&self.handle, peer_of(request, &self.handle)?, envelope)
     }
 }
 

@@ -14,6 +14,7 @@ use quorate_attest::{
 use quorate_core::{Machine, Rejection};
 
 use super::reading_metrics;
+use crate::telemetry::float;
 use crate::{
     api::{grpc::Context, readings},
     storage::catalog::Counts,
@@ -105,12 +106,6 @@ fn record_agents(machine: &Machine, presence: &Presence) {
         gauge!("quorate_agent_last_seen_timestamp_seconds", &labels)
             .set(observed.max(checked_in).map_or(0.0, seconds));
     }
-}
-
-/// Converts a count for Prometheus; exact up to 2^53.
-#[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
-pub(super) fn float(count: u64) -> f64 {
-    count as f64
 }
 
 fn seconds(time: LogTime) -> f64 {

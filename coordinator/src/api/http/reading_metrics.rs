@@ -7,7 +7,7 @@ use quorate_proto::{
     wkt::Timestamp,
 };
 
-use super::metrics::float;
+use crate::telemetry::float;
 
 pub(super) fn record(cluster: &ClusterReading) {
     let labels = [("cluster", cluster.cluster.clone())];

@@ -16,6 +16,7 @@ use openraft::{
     raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
 };
 use quorate_attest::failpoint::Failpoint;
+use quorate_proto::pb::raft::v1::Envelope;
 use quorate_proto::{
     error_code::ErrorCode,
     pb::raft::v1::{Message, ProposeRequest, ProposeResponse, SnapshotPart, raft_server},
@@ -163,6 +164,15 @@ pub(crate) fn certified_peer<T>(request: &Request<T>, handle: &Handle) -> Result
         .ok_or_else(|| {
             Status::permission_denied("only coordinators of this network may use this service")
         })
+}
+
+/// Refuses a message of `peer` whose envelope is missing or wrong.
+pub(crate) fn check_envelope(
+    handle: &Handle,
+    peer: u64,
+    envelope: Option<&Envelope>,
+) -> Result<(), Status> {
+    handle.peers().envelopes().check_envelope(peer, envelope).map_err(|no| refuse(peer, &no))
 }
 
 /// Counts a refused envelope, so that misconfiguration is visible, and returns its status.

@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 
 use crate::replica::{
     handle::Handle,
-    raft::server::{peer_of, refuse},
+    raft::server::{check_envelope, peer_of},
 };
 
 /// Checks under way at once, so that a faulty peer cannot make this coordinator flood another.
@@ -75,8 +75,7 @@ impl Reachability for Prober {
     ) -> Result<Response<CheckResponse>, Status> {
         let peer = peer_of(&request, &self.handle)?;
         let CheckRequest { envelope, target } = request.into_inner();
-        let checked = self.handle.peers().envelopes().check_envelope(peer, envelope.as_ref());
-        checked.map_err(|refused| refuse(peer, &refused))?;
+        check_envelope(&self.handle, peer, envelope.as_ref())?;
         let busy = |_| Status::unavailable("too many reachability checks are under way");
         let _permit = self.permits.try_acquire().map_err(busy)?;
         let (peer_port, public_port) = futures::join!(

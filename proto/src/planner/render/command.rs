@@ -1,15 +1,14 @@
 //! The command line of each operation.
 
-use std::fmt::{self, Display, Formatter};
 use std::path::Path;
 
-use quorate_attest::declaration::{ON_DECISION, RETURN_PARAM};
+use quorate_attest::declaration::RETURN_PARAM;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::shell::{self, Command, quorate};
 
 use super::Renderer;
 use crate::names::{last, short};
-use crate::planner::step::{Declare, Operation, StopEvidence, Symptom};
+use crate::planner::step::{Declare, Operation, StopEvidence};
 
 /// The path of an agent's configuration, as the packages install it.
 pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
@@ -21,28 +20,6 @@ pub const SETTLE: &str = "quorate recover settle";
 pub const UP: [&str; 3] = ["sudo", "quorate", "up"];
 /// The value of `--accept-loss` for data that has no history in common with the kept one.
 const UNRELATED: &str = "unrelated";
-
-impl Display for StopEvidence {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Self::SignedStop => "stop",
-            Self::OnDecision => ON_DECISION,
-            Self::Proof => "proof",
-            Self::Attested => "attest:powered-off",
-        })
-    }
-}
-
-impl Display for Symptom {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Self::QuorumLost => "quorum lost",
-            Self::NoAnswer => "does not answer",
-            Self::Idle => "does not participate",
-            Self::WrongData => "wrong data",
-        })
-    }
-}
 
 impl Declare {
     /// Returns the flags and values that describe the declaration to `proposal create`.

@@ -8,7 +8,7 @@ use quorate_attest::shell::quorate;
 use super::command::attesting;
 use super::{Renderer, START_AGENT, names};
 use crate::planner::member::Member;
-use crate::planner::start::{Exclusion, Pending, StartEvidence, StartRefusal};
+use crate::planner::start::{Exclusion, StartEvidence, StartRefusal};
 use crate::planner::state::ClusterState;
 
 impl Display for StartEvidence {
@@ -18,15 +18,6 @@ impl Display for StartEvidence {
             Self::Stop(Some(digest)) => write!(out, "stop:{digest}"),
             Self::Given(word) => out.write_str(word),
         }
-    }
-}
-
-impl Display for Pending {
-    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(match self {
-            Self::Stopping => "stopping",
-            Self::Reading => "reading its disk",
-        })
     }
 }
 
