@@ -162,6 +162,17 @@ impl<'a> Work<'a> {
 
     /// Makes the file at `path`, in a folder of root's, have `text` or not exist. Returns whether it differed.
     fn put(&mut self, path: &str, text: Option<&str>) -> Result<bool, Failure> {
+        self.put_from(path, text, &[])
+    }
+
+    /// Does the same for a `text` with lines of the files `sources`. Such a line may hold a secret, so only
+    /// root can read the result if one of them is closed.
+    fn put_from(
+        &mut self,
+        path: &str,
+        text: Option<&str>,
+        sources: &[PathBuf],
+    ) -> Result<bool, Failure> {
         let place = self.machine.path(path);
         if self.machine.read(path)?.as_deref() == text {
             return Ok(false);
@@ -175,6 +186,7 @@ impl<'a> Work<'a> {
             fs::write(UNLOADED, "").map_err(failed(UNLOADED))?;
         }
         let mode = if text.is_some_and(|it| it.starts_with("#!")) { 0o755 } else { 0o644 };
+        let mode = if sources.iter().any(|it| dir::is_closed(it)) { mode & 0o700 } else { mode };
         let (folder, name) = dir::split(&place);
         let written = match text {
             Some(text) => {

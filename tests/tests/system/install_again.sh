@@ -55,6 +55,15 @@ refused 'the command that you want into both' up
 if { up 2>&1 || true; } | grep -e --quota -e --own; then exit 1; fi
 # An edited copy stays in effect, as does any other line.
 echo LimitNOFILE=9 >> "$gate"
+# Lines of a closed file never become readable. The gate of another user than root could not read them.
+chmod 600 "$gate"
+refused 'closed to other users' up
+test ! -e "$kept"
+cp -a staged watched
+touch watched/etc/quorate/agent/watching
+DESTDIR=$PWD/watched up watched/etc/quorate/agent
+[ "$(stat -c %a "watched/${kept#staged/}")" = 600 ]
+chmod o+r "$gate"
 says 'now in .*quorate-flags.conf' up
 [ "$(runs)" = '--quota=2 --own' ]
 grep -qx LimitNOFILE=9 "$kept"

@@ -190,6 +190,11 @@ pub(super) fn existing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Returns whether the file at `path` exists, and is not readable by all users.
+pub(super) fn is_closed(path: &Path) -> bool {
+    path.metadata().is_ok_and(|it| it.mode() & 0o004 == 0)
+}
+
 /// Returns whether root alone decides where the absolute `path` leads.
 pub(super) fn is_roots(path: &Path) -> bool {
     let is_closed = |path: &Path| {

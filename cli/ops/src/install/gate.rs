@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 
 use quorate_member::unit_file::{GATE_DROP_IN, KEPT_DROP_IN, Setting, StartLine, UnitFiles};
 
-use super::dir::{Dir, split};
+use super::dir::{Dir, is_closed, split};
 use super::machine::{self, PROGRAM, UNITS};
 use super::member::Member;
 use super::{Machine, Work, failed, systems};
@@ -115,6 +115,7 @@ impl Gate {
         let mut text = HEAD.to_owned();
         if !line.has_gate() && (had_gate || !unit.has_gate_condition()) {
             check(machine, member, &unit, &line, old.is_none())?;
+            gate.check_kept(machine, member)?;
             text += &gate.start_line(member, &line);
         }
         // A waiting gate cannot extend the timeout of a unit that takes no notifications.
@@ -136,6 +137,19 @@ impl Gate {
 
     fn path(&self, drop_in: &str) -> String {
         format!("{UNITS}/{}.d/{drop_in}", self.unit)
+    }
+
+    /// Refuses to move lines into a drop-in that must be as closed as their source, but that the gate reads.
+    fn check_kept(&self, machine: &Machine, member: &Member) -> Result<(), Failure> {
+        let (path, user) = (self.path(GATE_DROP_IN), &member.user);
+        let reads_unit = user != "root" && !member.system.contains_key("command");
+        if self.kept.is_empty() || !reads_unit || !is_closed(&machine.path(&path)) {
+            return Ok(());
+        }
+        Err(refused(&format!(
+            "the gate must read your lines in {path} as {user}, but that file is closed to other \
+             users; move any secret into an EnvironmentFile=, and run `chmod o+r {path}`"
+        )))
     }
 
     fn start_line(&mut self, member: &Member, own: &StartLine) -> String {
@@ -250,7 +264,8 @@ impl Gate {
         }
         if !kept.contains(&lines) {
             kept += if kept.is_empty() || kept.ends_with('\n') { "" } else { "\n" };
-            work.put(&self.path(KEPT_DROP_IN), Some(&(kept + &lines)))?;
+            let sources = [GATE_DROP_IN, KEPT_DROP_IN].map(|it| machine.path(&self.path(it)));
+            work.put_from(&self.path(KEPT_DROP_IN), Some(&(kept + &lines)), &sources)?;
         }
         let mut sockets = self.sockets.clone();
         let mut text = self.text.clone();
@@ -326,7 +341,7 @@ fn check(
     }
     let account = machine.is_live().then(|| machine::account(&member.user)).flatten();
     let Some(user) = account.filter(|it| it.uid != 0) else { return Ok(()) };
-    let is_closed = |path: &&std::path::Path| {
+    let is_unreadable = |path: &&std::path::Path| {
         path.metadata().is_ok_and(|it| {
             let shift = if it.uid() == user.uid {
                 6
@@ -338,7 +353,7 @@ fn check(
             (it.mode() >> shift) & 0o4 == 0
         })
     };
-    let closed = unit.files.iter().flat_map(|file| file.ancestors().take(2)).find(is_closed);
+    let closed = unit.files.iter().flat_map(|file| file.ancestors().take(2)).find(is_unreadable);
     closed.map_or(Ok(()), |path| {
         Err(refused(&format!(
             "the gate reads the unit as {}, who cannot read {path}; run `chmod o+rX {path}`, as \

@@ -96,7 +96,8 @@ pub(super) fn set(
             lines.push(line);
         }
     }
-    work.put(&path(MEMBER), Some(&(lines.join("\n") + "\n")))?;
+    let sources = [MEMBER, systems::FORMER_DROP_IN].map(|it| machine.path(&path(it)));
+    work.put_from(&path(MEMBER), Some(&(lines.join("\n") + "\n")), &sources)?;
     work.put(&path(systems::FORMER_DROP_IN), None)?;
     if let Some(is_armed) = is_armed {
         let unit = member.unit.as_ref().filter(|_| is_armed);
