@@ -125,6 +125,16 @@ pub fn switch(machine: &Machine, is_armed: bool) -> Result<Outcome, Failure> {
     work.finish()
 }
 
+/// Lets the member start under a release before 0.2.0, whose gate needs a copy of the unit's command.
+/// The next installation removes that copy again.
+pub fn before_downgrade(machine: &Machine) -> Result<Outcome, Failure> {
+    let mut work = Work::new(machine, Run::Real)?;
+    if let Some(unit) = rights::guarded_unit(machine)? {
+        gate::copy_command(&mut work, &unit)?;
+    }
+    work.finish()
+}
+
 /// One run, and the changes that it has found.
 struct Work<'a> {
     machine: &'a Machine,

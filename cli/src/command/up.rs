@@ -66,6 +66,9 @@ pub(crate) struct UpArgs {
     /// Be the process of a waiting host's door
     #[arg(long, hide = true, exclusive = true)]
     door: bool,
+    /// For the package: copy the member's command behind its gate, as releases before 0.2.0 need it
+    #[arg(long, hide = true, exclusive = true)]
+    before_downgrade: bool,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -181,10 +184,13 @@ impl View for DownView {
 }
 
 pub(crate) fn up(args: UpArgs, env: &Env) -> CommandResult {
-    let UpArgs { path, host, into, wait, no_wait, no_start, replace, grant, dry_run, door } = args;
-    if door {
+    if args.door {
         return block_on(async { door::run().await.map(|()| Exit::Ok) });
     }
+    if args.before_downgrade {
+        return install::before_downgrade(&install::Machine::from_env()).map(|_| Exit::Ok);
+    }
+    let UpArgs { path, host, into, wait, no_wait, no_start, replace, grant, dry_run, .. } = args;
     let is_for_host = host.is_some() || into.is_some() || replace.is_some() || grant.is_some();
     let refuse_host_flags = |what: &str| {
         let why = format!(

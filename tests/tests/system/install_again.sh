@@ -42,6 +42,25 @@ refused 'does not know %z' quorate gate --config "$agent/agent.toml" --unit kv.s
 unit --quota=8
 up
 
+# A downgrade to a gate without `--unit` gets a copy of the command, and a reinstallation does not.
+prerm() { DPKG_ROOT=$DESTDIR sh "$ROOT/deploy/debian/prerm" upgrade "$1"; }
+mkdir -p staged/usr/bin
+ln -s "$(command -v quorate)" staged/usr/bin
+cp "$gate" gate.before
+prerm 0.2.0-1
+cmp "$gate" gate.before
+says 'a copy of its command' prerm 0.1.3-1
+grep -qx 'ExecStart=/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml -- /bin/echo --quota=8' "$gate"
+up
+cmp "$gate" gate.before
+rm "$gate.old"
+# A gate that its owner has written is only named.
+printf '[Service]\nExecStart=/usr/bin/quorate gate --unit own.service\n' > "$units/own.service"
+refused 'own.service' prerm 0.1.3-1
+rm "$units/own.service"
+up
+rm "$gate.old"
+
 # An unedited copy just goes.
 older_gate --quota=8
 up

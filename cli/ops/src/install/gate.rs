@@ -315,6 +315,21 @@ impl Gate {
     }
 }
 
+/// Replaces `--unit` in the drop-in of the unit `name` by that unit's present command.
+pub(super) fn copy_command(work: &mut Work<'_>, name: &str) -> Result<(), Failure> {
+    let (machine, path) = (work.machine, format!("{UNITS}/{name}.d/{GATE_DROP_IN}"));
+    let text = machine.read(&path)?.unwrap_or_default();
+    let gate = format!("{PROGRAM} gate --config {AGENT_CONFIG}");
+    let end = format!("{gate} --unit {} --", name.replace('\\', "\\\\"));
+    let line = text.lines().find(|it| it.starts_with("ExecStart=") && it.ends_with(&end));
+    let Some((line, unit)) = line.zip(machine.unit_files(name)?) else { return Ok(()) };
+    let own = unit.own_start().map_err(|why| refused(&why))?;
+    let command = systems::with_mark(&own, own.setting.value.replacen(&own.prefix, "", 1));
+    let gate = if own.has_gate() { String::new() } else { format!("{gate} -- ") };
+    let text = text.replace(line, &format!("ExecStart={}{gate}{command}", own.prefix));
+    work.put_from(&path, Some(&text), &[machine.path(&path), own.setting.file]).map(drop)
+}
+
 /// Checks that a gate in the drop-in would apply, reach its agent, and run the unit's `line`.
 fn check(
     machine: &Machine,

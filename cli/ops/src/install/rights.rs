@@ -30,11 +30,15 @@ pub(super) fn path(drop_in: &str) -> String {
     format!("{UNITS}/{AGENT_UNIT}.d/{drop_in}")
 }
 
+/// Returns the unit for which root has installed the agent.
+pub(super) fn guarded_unit(machine: &Machine) -> Result<Option<String>, Failure> {
+    let text = machine.read(&path(MEMBER))?.unwrap_or_default();
+    Ok(text.lines().find_map(|line| line.strip_prefix(GUARDS)).map(str::to_owned))
+}
+
 /// Refuses another unit than the first one, because the agent's user could name any.
 pub(super) fn check_unit(machine: &Machine, unit: Option<&str>) -> Result<(), Failure> {
-    let text = machine.read(&path(MEMBER))?.unwrap_or_default();
-    let known = text.lines().find_map(|line| line.strip_prefix(GUARDS));
-    match (known, unit) {
+    match (guarded_unit(machine)?, unit) {
         (Some(known), Some(unit)) if known != unit => {
             let why = format!("the agent's settings name {unit}, but it was installed for {known}");
             Err(Failure::config(why).help(format!(

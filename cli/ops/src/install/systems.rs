@@ -99,10 +99,26 @@ pub(super) fn check_start(
     })
 }
 
+fn is_guarded(own: &StartLine) -> bool {
+    own.words.iter().any(|word| word.ends_with("pg_ctlcluster"))
+}
+
 /// Returns the remark in the gate's drop-in by which the guard knows that it has to insist on the gate.
 pub(super) fn gate_remark(own: &StartLine) -> String {
-    let is_guarded = own.words.iter().any(|word| word.ends_with("pg_ctlcluster"));
-    if is_guarded { format!("# The gate adds {PASSED}, for {GUARD}.\n") } else { String::new() }
+    if is_guarded(own) {
+        format!("# The gate adds {PASSED}, for {GUARD}.\n")
+    } else {
+        String::new()
+    }
+}
+
+/// Returns the `command` of `own` with the option that the gate of older releases does not add.
+pub(super) fn with_mark(own: &StartLine, command: String) -> String {
+    if is_guarded(own) && !command.contains(PASSED) {
+        format!("{command} {PASSED}")
+    } else {
+        command
+    }
 }
 
 /// Returns `command` without the option that older releases appended to it.
