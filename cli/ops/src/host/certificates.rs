@@ -28,9 +28,6 @@ impl Host<'_> {
             });
         }
         Box::pin(self.converge(folder, report)).await?;
-        if self.options.no_start && !self.is_running(folder) && self.file.authorities.is_none() {
-            return Ok(());
-        }
         Box::pin(self.renew(folder, report)).await
     }
 

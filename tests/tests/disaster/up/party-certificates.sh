@@ -15,8 +15,9 @@ ln -s ../prod/coordinator-2 n2/coordinator
 
 quorate tls renew prod/operators/ana --authority a --valid-for 20m
 quorate tls renew prod/agent-n2 --authority b --valid-for 20m
-start_agents 2
+# The request is left although the agent does not run yet.
 eventually gives '.warnings | any(test("certificate of agent/n2"))' up n2 --no-start
+start_agents 2
 eventually gives '.certificates == []' quorate apply --context chen --authority c
 gives '.certificates == ["issue a certificate for operator/ana", "install the new certificate of operator/ana"]' \
     quorate apply --context ana --authority a
