@@ -26,7 +26,7 @@ use serde::Serialize;
 pub(crate) use self::folder::Folder;
 use self::folder::State;
 pub(crate) use self::settings::Update;
-pub use self::turn::await_turn;
+pub use self::turn::Service;
 use crate::background;
 use crate::description::{self, DeploymentFile};
 use crate::failure::Failure;

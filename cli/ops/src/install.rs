@@ -61,6 +61,8 @@ pub struct Outcome {
     pub notes: Vec<String>,
     /// Whether a running daemon needs a restart.
     pub restart: bool,
+    /// Whether the run stops a daemon, because its user changes. It starts that daemon again.
+    pub stops: bool,
 }
 
 /// Returns the daemon whose settings are in `folder`.
@@ -107,8 +109,8 @@ pub fn install(machine: &Machine, role: Role, source: &Path, run: Run) -> Result
 /// Gives the installed agent its rights and its member the gate, or takes both.
 ///
 /// Only `quorate system disarm` knows whether a host can do without its gate, so it must be watched first.
-pub fn switch(machine: &Machine, is_armed: bool) -> Result<Outcome, Failure> {
-    let mut work = Work::new(machine, Run::Real)?;
+pub fn switch(machine: &Machine, is_armed: bool, run: Run) -> Result<Outcome, Failure> {
+    let mut work = Work::new(machine, run)?;
     // A host that has lost its journal or its member's package must still be able to disarm.
     let folder = Folder::as_it_is(machine, Role::Agent)?;
     let is_watched =

@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 
 use super::folder::{Config, Folder, State};
 use super::settings::Update;
-use super::{Host, Report};
+use super::{Host, Report, Service};
 use crate::admission::is_in_use;
 use crate::background::{Daemon, POLL, last_error, own_program};
 use crate::failure::Failure;
@@ -48,7 +48,8 @@ impl Host<'_> {
         is_stale |= update.changes_settings();
         if let Some(machine) = &self.machine {
             let run = if is_real { Run::Real } else { Run::Dry };
-            let outcome = install::install(machine, role, &folder.path, run)?;
+            let install = |run| install::install(machine, role, &folder.path, run);
+            let outcome = Service { machine, role, say: self.say }.install(run, install).await?;
             report.changes.extend(outcome.changes.iter().map(ToString::to_string));
             report.warnings.extend(outcome.notes);
             if outcome.restart && is_real {

@@ -16,7 +16,7 @@ use crate::admission::is_in_use;
 use crate::background::{POLL, await_idle};
 use crate::clock;
 use crate::failure::{Failure, LocalReason};
-use crate::install::{Machine, Role};
+use crate::install::{Machine, Outcome, Role, Run};
 use crate::mailbox::gather;
 use crate::session::Session;
 
@@ -26,13 +26,53 @@ const SLOT_MS: u64 = 3_000;
 const OPEN_MS: u64 = 1_500;
 const SPARED_WITHIN: Duration = Duration::from_secs(60);
 
-/// Waits until the daemon of `role` that is installed on `machine` can be spared.
-///
-/// # Errors
-/// Its settings are wrong, or the quorum goes on needing it.
-pub async fn await_turn(machine: &Machine, role: Role, say: &dyn Fn(&str)) -> Result<(), Failure> {
-    let folder = Folder { role, path: machine.folder(role), state_directory: None };
-    Box::pin(folder.await_turn(say)).await
+/// A daemon that runs as a service of `machine`, and that is stopped only when it can be spared.
+pub struct Service<'a> {
+    /// Its host.
+    pub machine: &'a Machine,
+    /// Its role.
+    pub role: Role,
+    /// Explains a longer wait.
+    pub say: &'a dyn Fn(&str),
+}
+
+impl Service<'_> {
+    /// Returns whether it runs.
+    pub fn is_active(&self) -> bool {
+        self.machine.is_active(&format!("quorate-{}", self.role))
+    }
+
+    /// Calls `install` with `run`. If that would stop the daemon, it first waits until it can be spared.
+    ///
+    /// # Errors
+    /// `install` fails, or the quorum goes on needing the daemon.
+    pub async fn install(
+        &self,
+        run: Run,
+        install: impl Fn(Run) -> Result<Outcome, Failure>,
+    ) -> Result<Outcome, Failure> {
+        if run == Run::Real && self.is_active() && install(Run::Dry)?.stops {
+            self.await_turn().await?;
+        }
+        install(run)
+    }
+
+    /// Restarts it after an installation, once it can be spared.
+    ///
+    /// # Errors
+    /// Its settings are wrong, or the quorum goes on needing it.
+    pub async fn restart(&self) -> Result<(), Failure> {
+        let role = self.role;
+        let by_hand =
+            format!("the files are installed; later, run `systemctl restart quorate-{role}`");
+        self.await_turn().await.map_err(|failure| failure.help(by_hand))?;
+        self.machine.restart(role)
+    }
+
+    async fn await_turn(&self) -> Result<(), Failure> {
+        let (role, path) = (self.role, self.machine.folder(self.role));
+        Box::pin(Folder { role, path, state_directory: None }.await_turn(self.say)).await
+    }
 }
 
 impl Folder {

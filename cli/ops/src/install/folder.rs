@@ -299,9 +299,11 @@ impl Folder {
             let spares_roots = *path == self.path && found.uid() != 0;
             let differs =
                 is_searched && folder.give(&account, spares_roots, false).map_err(failed(path))?;
+            let unit = machine::unit(self.role);
+            let stops = differs && is_other && work.machine.is_active(&unit);
+            work.outcome.stops |= stops;
             if differs && work.change("give", format_args!("{} to {user}", path.display())) {
-                let unit = machine::unit(self.role);
-                if is_other && work.machine.is_active(&unit) {
+                if stops {
                     work.machine.systemctl(&["stop", &unit])?;
                     work.stopped = Some(self.role);
                 }

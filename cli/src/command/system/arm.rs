@@ -17,8 +17,8 @@ use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::guide::arm;
 use quorate_ops::guide::arm::host::{Host, Programs, Restart};
 use quorate_ops::guide::console::Pending;
-use quorate_ops::host::await_turn;
-use quorate_ops::install::{self, Machine, Role};
+use quorate_ops::host::Service;
+use quorate_ops::install::{self, Machine, Role, Run};
 use serde::Serialize;
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
@@ -245,7 +245,7 @@ struct HostPrograms<'a> {
 impl Programs for HostPrograms<'_> {
     fn install(&self, is_armed: bool) -> Result<(), Failure> {
         let Some(machine) = &self.machine else { return Ok(()) };
-        let outcome = install::switch(machine, is_armed)?;
+        let outcome = install::switch(machine, is_armed, Run::Real)?;
         outcome.notes.iter().for_each(|note| self.env.printer.say(note));
         if outcome.restart { machine.restart(Role::Agent) } else { Ok(()) }
     }
@@ -253,16 +253,12 @@ impl Programs for HostPrograms<'_> {
     fn renew(&self) -> Pending<'_, ()> {
         Box::pin(async move {
             let Some(machine) = &self.machine else { return Ok(()) };
-            let outcome = install::switch(machine, true)?;
-            outcome.notes.iter().for_each(|note| self.env.printer.say(note));
-            if !outcome.restart || !machine.is_active("quorate-agent") {
-                return Ok(());
-            }
             let say = |words: &str| self.env.printer.explain(words);
-            let by_hand = "the files are installed; later, run `systemctl restart quorate-agent`";
-            let turn = Box::pin(await_turn(machine, Role::Agent, &say)).await;
-            turn.map_err(|failure| failure.help(by_hand))?;
-            machine.restart(Role::Agent)
+            let agent = Service { machine, role: Role::Agent, say: &say };
+            let outcome =
+                agent.install(Run::Real, |run| install::switch(machine, true, run)).await?;
+            outcome.notes.iter().for_each(|note| self.env.printer.say(note));
+            if outcome.restart && agent.is_active() { agent.restart().await } else { Ok(()) }
         })
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_ops::host;
+use quorate_ops::host::Service;
 use quorate_ops::install::{self, Change, Machine, Role, Run};
 use serde::Serialize;
 
@@ -44,16 +44,15 @@ pub(super) fn run(
 ) -> CommandResult {
     let (machine, unit) = (Machine::from_env(), format!("quorate-{role}"));
     let run = if dry_run { Run::Dry } else { Run::Real };
-    let mut outcome = install::install(&machine, role, folder, run)?;
-    let was_active = machine.is_active(&unit);
+    let (runtime, say) = (runtime()?, |words: &str| env.printer.explain(words));
+    let service = Service { machine: &machine, role, say: &say };
+    let install = |run| install::install(&machine, role, folder, run);
+    let mut outcome = runtime.block_on(service.install(run, install))?;
+    let was_active = service.is_active();
     if outcome.restart && was_active {
         outcome.changes.push(Change { verb: "restart", what: format!("{unit}.service") });
         if !dry_run {
-            let say = |words: &str| env.printer.explain(words);
-            let by_hand = format!("the files are installed; later, run `systemctl restart {unit}`");
-            let turn = runtime()?.block_on(Box::pin(host::await_turn(&machine, role, &say)));
-            turn.map_err(|failure| failure.help(by_hand))?;
-            machine.restart(role)?;
+            runtime.block_on(service.restart())?;
         }
     }
     if !no_start {
