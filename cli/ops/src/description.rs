@@ -23,6 +23,7 @@ use quorate_attest::key::VerifierKey;
 use toml::Table;
 
 pub use self::cluster::Guarded;
+pub(crate) use self::cluster::{INCOMPLETE, refused_key};
 use self::lines::Lines;
 pub(crate) use self::render::{FIXED, own_settings, single};
 pub use self::render::{Files, Surroundings, client_config};

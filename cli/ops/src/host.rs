@@ -113,6 +113,7 @@ impl<'a> Host<'a> {
         say: &'a dyn Fn(&str),
     ) -> Result<Self, Failure> {
         let own = options.host.as_ref().map_or_else(|| this_machine(file), |it| file.host(it))?;
+        file.check_complete(own)?;
         let machine = options.into.is_none().then(Machine::from_env);
         let directory = match (&options.into, &machine) {
             (Some(into), _) => std::path::absolute(into).map_err(|why| Failure::file(into, why))?,

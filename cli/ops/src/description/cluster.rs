@@ -9,9 +9,9 @@ use quorate_systems::system_file::{self, SystemFile};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::DeploymentFile;
 use super::lines::Lines;
 use super::options::{self, KEYS};
+use super::{DeploymentFile, FILE, Host, single};
 use crate::admission::Cluster;
 use crate::deployment::{
     Addresses, ClusterOptions, HostPort, Member, NamedMember, PinnedPlaybook, check_cluster,
@@ -20,8 +20,19 @@ use crate::deployment::{
 use crate::failure::Failure;
 
 /// The keys besides those of [`KEYS`].
-const GENERAL: [&str; 8] =
-    ["adapter", "system", "members", "probe", "command", "playbooks", "armed", "agent_port"];
+const GENERAL: [&str; 9] = [
+    "adapter",
+    "system",
+    "members",
+    "probe",
+    "command",
+    "playbooks",
+    "armed",
+    "agent_port",
+    INCOMPLETE,
+];
+/// The key by which an export says that it has not found all others.
+pub(crate) const INCOMPLETE: &str = "incomplete";
 /// The most members, which is the charter's limit for agents.
 const MEMBERS_MAX: usize = 2_000;
 
@@ -37,6 +48,8 @@ pub(super) struct WrittenCluster {
     playbooks: Vec<PathBuf>,
     armed: Option<bool>,
     agent_port: Option<u16>,
+    #[serde(default)]
+    incomplete: bool,
     #[serde(flatten)]
     options: Table,
 }
@@ -58,6 +71,8 @@ pub struct Guarded {
     pub line: usize,
     /// The first port that its agents take by default.
     pub(super) agent_port: Option<u16>,
+    /// Whether keys are missing, so that an agent would get the defaults of another set-up.
+    is_incomplete: bool,
     pub(crate) options: ClusterOptions,
     pub(crate) named: Vec<NamedMember>,
     /// Its keys among [`KEYS`].
@@ -77,6 +92,7 @@ impl Guarded {
             playbooks: Vec::new(),
             line,
             agent_port: None,
+            is_incomplete: false,
             named: Vec::new(),
             table: Table::new(),
         })
@@ -188,6 +204,7 @@ impl WrittenCluster {
             playbooks: Vec::new(),
             line: lines.of(&["cluster", name]),
             agent_port: self.agent_port,
+            is_incomplete: self.incomplete,
             options,
             named: Vec::new(),
             table: self.options,
@@ -248,6 +265,18 @@ impl WrittenCluster {
     }
 }
 
+/// Returns a key among [`KEYS`] for which the file would refuse the `table` of a cluster, and the cause.
+pub(crate) fn refused_key(name: &str, table: &Table) -> Option<(String, String)> {
+    let (text, path) =
+        (single("cluster", single(name, table.clone())).to_string(), Path::new(FILE));
+    let (lines, written) = (Lines::new(&text, path).ok()?, table.clone().try_into().ok()?);
+    let failure = WrittenCluster::check(written, name, (path, &lines), &[]).err()?;
+    let (line, why) = (failure.metadata.get("line")?, failure.metadata.get("cause")?);
+    let mut keys = table.keys().filter(|key| !GENERAL.contains(&key.as_str()));
+    let key = keys.find(|key| lines.of(&["cluster", name, key]).to_string() == *line)?;
+    Some((key.clone(), why.clone()))
+}
+
 /// Reads a table of names and addresses, or a list as `--members` takes it.
 fn members(value: &Value, key: &[&str], lines: &Lines) -> Result<Vec<NamedMember>, Failure> {
     let form = "members must be like { n1 = \"10.0.0.1:2379\" }, or a list of names";
@@ -288,6 +317,23 @@ fn as_keys(message: &str) -> String {
 }
 
 impl DeploymentFile {
+    /// Refuses to set up `host` from the table of a cluster that an export could not complete.
+    pub(crate) fn check_complete(&self, host: &Host) -> Result<(), Failure> {
+        let cluster = host.member.as_ref().and_then(|(name, _)| self.cluster(name));
+        let Some(Guarded { name, .. }) = cluster.filter(|it| it.is_incomplete) else {
+            return Ok(());
+        };
+        let why = format!(
+            "the export has not found all keys of [cluster.{name}], so the agent of {} might start \
+             its member in another way, and on other data",
+            host.name
+        );
+        Err(self.refuse(self.line(&["cluster", name.as_str(), INCOMPLETE]), why).help(
+            "add the options that `quorate init` had, such as `unit` and `data_dir`, and delete that \
+             line; or export again with --authority DIR, the directory that `quorate init` wrote",
+        ))
+    }
+
     /// Describes the cluster `name` for a draft or a grant.
     ///
     /// # Errors

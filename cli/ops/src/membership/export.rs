@@ -14,7 +14,9 @@ use toml::{Table, Value};
 use super::record::Record;
 use crate::admission::Standing;
 use crate::deployment::{HostPort, NamedMember, is_loopback};
-use crate::description::{DeploymentFile, FIXED, Place, Sketch, Surroundings, own_settings};
+use crate::description::{
+    DeploymentFile, FIXED, INCOMPLETE, Place, Sketch, Surroundings, own_settings, refused_key,
+};
 use crate::failure::Failure;
 use crate::files;
 
@@ -66,6 +68,7 @@ pub fn export(standing: &Standing, folders: &[PathBuf], path: &Path) -> Result<E
         places.extend(charter.agents(&line.name).map(|agent| place_of(charter, agent, &record)));
         let mut table = record.table;
         table.insert("members".to_owned(), Sketch::members(&record.members));
+        drop_refused(line.name.as_str(), &mut table, &mut warnings);
         clusters.push((line.name.as_str(), table));
     }
     add_coordinators(standing, &mut places, &mut warnings)?;
@@ -100,6 +103,18 @@ pub fn export(standing: &Standing, folders: &[PathBuf], path: &Path) -> Result<E
     Ok(Exported { sketch, file, warnings })
 }
 
+/// Removes the recorded keys that the file would refuse.
+pub(super) fn drop_refused(name: &str, table: &mut Table, warnings: &mut Vec<String>) {
+    while let Some((key, why)) = refused_key(name, table) {
+        table.remove(&key);
+        warnings.push(format!("[cluster.{name}] lacks the recorded {key}, because {why}"));
+        // `up` finds the program by itself. Any other key said something about the members.
+        if key != "gate_program" {
+            table.insert(INCOMPLETE.to_owned(), true.into());
+        }
+    }
+}
+
 fn party(charter: &Charter, domain: Option<Domain>) -> Option<Domain> {
     domain.filter(|_| charter.has_parties())
 }
@@ -113,13 +128,16 @@ fn describe(
 ) -> Result<Record, Failure> {
     let name = &line.name;
     let found = Record::find(folders, name)?;
-    if found.is_none() && line.adapter.as_str() != run::ADAPTER {
+    let is_lost = found.is_none() && line.adapter.as_str() != run::ADAPTER;
+    let mut record = found.unwrap_or_default();
+    if is_lost {
+        record.table.insert(INCOMPLETE.to_owned(), true.into());
         warnings.push(format!(
             "cluster-{name}.toml was not found, so [cluster.{name}] has only what the charter says; \
-             add the addresses and the options that `quorate init` had, before a host runs `quorate up`"
+             add the addresses and the options that `quorate init` had, and delete `{INCOMPLETE}`. Until \
+             then `quorate up` refuses its hosts"
         ));
     }
-    let mut record = found.unwrap_or_default();
     for (member, at) in charter.member_addresses(name) {
         if let Ok(client) = at.client.parse() {
             record.relocate(&member, &client);

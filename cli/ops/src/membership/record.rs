@@ -71,12 +71,6 @@ impl Record {
             return Err(invalid(format!("is no record of {cluster} in a format up to version 3")));
         }
         let mut table = flatten(stored.system);
-        // A record may have this path for a system without a gate, for which the file refuses it.
-        let template =
-            quorate_systems::profile(&stored.adapter).and_then(|it| it.template.as_ref());
-        if template.is_some_and(|it| !it.has_gate) {
-            table.remove("gate_program");
-        }
         table.insert("probe".to_owned(), stored.probe.into());
         table.insert("playbooks".to_owned(), stored.playbooks.into());
         table.extend(stored.command.map(|command| ("command".to_owned(), command.into())));

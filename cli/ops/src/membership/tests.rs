@@ -339,6 +339,28 @@ fn a_removed_party_leaves_no_line_behind_and_the_numbers_follow() {
 }
 
 #[test]
+fn no_host_is_set_up_from_an_export_that_lacks_a_key_of_its_cluster() {
+    let mut site = Site::founded();
+    let (standing, folder) = (site.standing().unwrap(), site.folder.path().to_owned());
+    let exported = |folders: &[PathBuf]| export(&standing, folders, Path::new(FILE)).unwrap();
+    let refusal = |it: &Exported| it.file.check_complete(&it.file.hosts[0]).err();
+    assert!(refusal(&exported(std::slice::from_ref(&folder))).is_none());
+    let without_record = exported(&[]);
+    assert!(refusal(&without_record).unwrap().message.contains("all keys of [cluster.kv]"));
+
+    let record = "format = 'quorate-cluster/v1'\ncluster = 'kv'\nadapter = 'etcd'\nmembers = []\n\
+                  [system]\nunit = 'etcd'\ndata_dir = '/etcd'";
+    std::fs::write(folder.join("cluster-kv.toml"), record).unwrap();
+    let with_wrong_unit = exported(&[folder]);
+    assert!(with_wrong_unit.warnings.concat().contains("lacks the recorded unit"));
+    assert!(refusal(&with_wrong_unit).is_some());
+
+    // The operators can work with such a file.
+    site.text = without_record.sketch.text().to_owned();
+    site.assert_settled();
+}
+
+#[test]
 fn the_frozen_records_of_all_versions_become_valid_tables() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
     for (folder, cluster) in
@@ -355,6 +377,10 @@ fn the_frozen_records_of_all_versions_become_valid_tables() {
         );
         table.insert("members".to_owned(), crate::description::Sketch::members(&members));
         table.remove("playbooks");
+        let mut warnings = Vec::new();
+        super::export::drop_refused(cluster, &mut table, &mut warnings);
+        assert_eq!(warnings.concat().contains("gate_program"), cluster == "chain", "{warnings:?}");
+        assert!(!table.contains_key("incomplete"), "{warnings:?}");
         let head = "network = 'q.org'\n[operator.a]\n[operator.b]\n[host.c]\naddress = 'c'\ncoordinator = true";
         DeploymentFile::parse(
             &format!("{head}\n{}", single("cluster", single(cluster, table))),
