@@ -1,5 +1,6 @@
 //! The tables `[cluster.NAME]`, and the members and playbooks that follow from them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::id::{AdapterName, ClusterId, MemberId};
@@ -332,6 +333,24 @@ impl DeploymentFile {
             "add the options that `quorate init` had, such as `unit` and `data_dir`, and delete that \
              line; or export again with --authority DIR, the directory that `quorate init` wrote",
         ))
+    }
+
+    /// Refuses to create the members' authority in `folder` if they belong to several parties. Each party
+    /// would create its own, and the members would not trust each other.
+    pub(crate) fn check_one_owner(&self, name: &ClusterId, folder: &Path) -> Result<(), Failure> {
+        let is_in = |host: &&Host| host.member.as_ref().is_some_and(|(own, _)| own == name);
+        if BTreeSet::from_iter(self.hosts.iter().filter(is_in).map(|it| &it.party)).len() < 2 {
+            return Ok(());
+        }
+        let why =
+            format!("the members of {name} belong to several parties, and need one authority");
+        Err(self.refuse(self.line(&["cluster", name.as_str(), "make_certificates"]), why).help(format!(
+            "name one that all accept with member_ca, server_cert and server_key instead. Or exactly one \
+             party runs `quorate tls create-authority {} --network {}`, and the others put a copy of that \
+             folder beside their own ca.key",
+            folder.display(),
+            self.network
+        )))
     }
 
     /// Describes the cluster `name` for a draft or a grant.

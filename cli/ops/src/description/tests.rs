@@ -176,6 +176,20 @@ fn an_operators_key_is_added_and_replaced_without_touching_other_text() {
 }
 
 #[test]
+fn a_party_creates_the_authority_only_of_members_that_are_all_its_own() {
+    let check = |third: &str| {
+        let mut file = parse(REAL).unwrap();
+        for (host, party) in file.hosts.iter_mut().zip(["a", "a", third]) {
+            host.party = party.parse().ok();
+        }
+        file.check_one_owner(&file.clusters[0].name, Path::new("members-kv"))
+    };
+    check("a").unwrap();
+    let refusal = check("b").unwrap_err();
+    assert!(refusal.help.as_deref().unwrap().contains("exactly one party"), "{refusal}");
+}
+
+#[test]
 fn the_manuals_example_is_valid() {
     let page = include_str!("../../../../docs/reference/deployment-file.md");
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next());

@@ -189,17 +189,16 @@ impl<'a> Delivery<'a> {
 
     /// Creates the members' own authority for a cluster whose hosts are all new.
     fn create_members_authorities(&self, newcomers: &[&Applicant]) -> Result<(), Failure> {
-        // Each party would create another one.
-        let Some(directory) = self.authority.filter(|_| !tls::has_pins(&self.charter.statement))
-        else {
-            return Ok(());
-        };
+        let Some(directory) = self.authority else { return Ok(()) };
         for cluster in self.file.clusters.iter().filter(|it| it.makes_certificates()) {
             let agents = newcomers.iter().filter_map(|it| it.request.agent());
             let count =
                 agents.filter(|it| it.member.cluster.as_ref() == Some(&cluster.name)).count();
             let folder = tls::members::folder(directory, &cluster.name);
             if count == cluster.members.len() && !folder.exists() {
+                if tls::has_pins(&self.charter.statement) {
+                    self.file.check_one_owner(&cluster.name, &folder)?;
+                }
                 tls::members::create(&folder, &self.file.network)?;
             }
         }
