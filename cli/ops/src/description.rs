@@ -26,7 +26,7 @@ pub use self::cluster::Guarded;
 pub(crate) use self::cluster::{INCOMPLETE, refused_key};
 use self::lines::Lines;
 pub(crate) use self::render::{FIXED, own_settings, single};
-pub use self::render::{Files, Surroundings, client_config};
+pub use self::render::{Files, Surroundings, client_config, merge};
 pub use self::write::{Place, Sketch};
 use crate::admission::{AgentRole, CoordinatorRole, MemberName, RequestLine, Roles, Trust};
 use crate::deployment::{self, Addresses, HostPort};

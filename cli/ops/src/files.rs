@@ -27,23 +27,9 @@ pub const COORDINATOR_CONFIG: &str = "/etc/quorate/coordinator/coordinator.toml"
 
 impl From<KeyFileError> for Failure {
     fn from(error: KeyFileError) -> Self {
-        let mut message = error.to_string();
-        if let Some(source) = std::error::Error::source(&error) {
-            message += &format!(": {source}");
-        }
-        let reason = match &error {
-            KeyFileError::Exists { .. } => LocalReason::FileExists,
-            KeyFileError::Io { .. }
-            | KeyFileError::SymbolicLink { .. }
-            | KeyFileError::NotRegular { .. }
-            | KeyFileError::OtherOwner { .. }
-            | KeyFileError::OpenToOthers { .. }
-            | KeyFileError::DirectoryOpenToOthers { .. }
-            | KeyFileError::TooLarge { .. }
-            | KeyFileError::NotText { .. }
-            | KeyFileError::Key { .. } => LocalReason::FileFailed,
-        };
-        Failure::local(reason, message)
+        let exists = matches!(error, KeyFileError::Exists { .. });
+        let reason = if exists { LocalReason::FileExists } else { LocalReason::FileFailed };
+        Failure::local(reason, chain(&error))
     }
 }
 
@@ -150,7 +136,7 @@ pub fn read_at_most(path: &Path, max: u64) -> Result<Vec<u8>, Failure> {
 /// # Errors
 /// It exists, or a write failed.
 pub fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    fill(path, fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path), bytes)
+    fill(path, 0o644, bytes)
 }
 
 /// Like [`create`], for settings. Their commands may hold a password, so only the owner can read them.
@@ -158,10 +144,11 @@ pub fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
 /// # Errors
 /// It exists, or a write failed.
 pub fn create_private(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    fill(path, fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path), bytes)
+    fill(path, 0o600, bytes)
 }
 
-fn fill(path: &Path, opened: std::io::Result<fs::File>, bytes: &[u8]) -> Result<(), Failure> {
+fn fill(path: &Path, mode: u32, bytes: &[u8]) -> Result<(), Failure> {
+    let opened = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(path);
     let mut file = opened.map_err(|error| {
         if error.kind() != std::io::ErrorKind::AlreadyExists {
             return Failure::file(path, error);
@@ -169,6 +156,22 @@ fn fill(path: &Path, opened: std::io::Result<fs::File>, bytes: &[u8]) -> Result<
         Failure::exists(path, "already exists and is not overwritten")
     })?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(|error| Failure::file(path, error))
+}
+
+/// Has `write` fill the directory `unfinished`, and renames that, so that `path` appears whole or not at all.
+pub(crate) fn create_directory<T>(
+    path: &Path,
+    unfinished: &Path,
+    write: impl FnOnce(&Path) -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    // Nobody has used the files of an earlier attempt.
+    drop(fs::remove_dir_all(unfinished));
+    let written = write(unfinished).and_then(|value| {
+        let moved =
+            fs::rename(unfinished, path).and_then(|()| file::sync_directory(file::parent(path)));
+        moved.map(|()| value).map_err(|why| Failure::file(path, why))
+    });
+    written.inspect_err(|_| drop(fs::remove_dir_all(unfinished)))
 }
 
 /// Reads a signed charter. Its signatures are not checked, because the caller trusts the file.

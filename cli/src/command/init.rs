@@ -12,11 +12,9 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 use quorate_attest::id::{MemberId, NetworkName};
-use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
-    Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, Written, addresses,
-    check_network, coordinator_threshold, faults_default, hosts_in_common, hosts_in_order,
-    parse_host, warning_lines, write,
+    Deployment, Member, PORT_DEFAULT, RecoveryTime, SETUP_FILE, Written, addresses, check_network,
+    faults_default, hosts_in_common, hosts_in_order, parse_host, warning_lines, write,
 };
 use quorate_ops::description::FILE;
 use quorate_ops::failure::Failure;
@@ -214,7 +212,6 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
     } else {
         Written::of(&files::read_charter(&args.dir.join("charter.leaf"))?, &deployment.cluster)
     };
-    let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
     warnings.extend(input::warnings(&args.common));
     warnings.extend(args.guarded.options().warnings(&deployment.members));
@@ -224,9 +221,9 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
         changed,
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),
-        coordinators: count,
+        coordinators: deployment.coordinators.len(),
         faults: deployment.faults,
-        threshold: coordinator_threshold(count, deployment.faults),
+        threshold: written.threshold,
         operators: deployment.operators.clone(),
         agents: deployment.members.iter().map(|member| member.name.to_string()).collect(),
         endpoints: deployment
@@ -261,27 +258,20 @@ fn deployment(args: &Guarding) -> Result<Deployment, Failure> {
         (false, false) => hosts_in_common(&coordinators, &members),
         (false, true) => Vec::new(),
     };
-    let mut policy = Policy::real(members.len());
-    if args.common.watch {
-        policy.watch_only();
-    }
-    for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
-        policy.add_enforcer(&member.name);
-    }
+    let names = members.iter().map(|member| member.name.clone());
     Ok(Deployment {
         shared_hosts,
         network: args.network.clone(),
         cluster: args.guarded.cluster.clone(),
         adapter: args.guarded.adapter.clone(),
         playbooks: options.playbooks(&members)?,
+        enforcers: names.filter(|name| options.flags.is_full_node(name)).collect(),
         members,
         coordinators,
         faults: args.common.faults.unwrap_or_else(|| faults_default(args.common.coordinators)),
         operators: args.common.operators.iter().map(|name| name.trim().to_owned()).collect(),
-        policy,
-        patience: Patience::REAL,
-        raft: None,
-        reader_listen: None,
+        is_watched: args.common.watch,
+        settings: Vec::new(),
     })
 }
 

@@ -70,6 +70,7 @@ impl Cluster {
             processes: RefCell::default(),
             cleaner: None,
         };
+        deployment::adjust(&cluster.root, ports).map_err(failed)?;
         let logs = cluster.root.join("logs");
         std::fs::create_dir(&logs).map_err(|error| Failure::file(&logs, error))?;
         if keep.is_none() {
@@ -133,7 +134,8 @@ impl Cluster {
     /// Starts the members as a cluster that ran before Quorate guarded it.
     pub(super) fn start_members(&self) -> Result<(), Failure> {
         for member in &self.deployment.members {
-            let (name, pid_file) = (member.name.as_str(), &member.pid_file);
+            let name = member.name.as_str();
+            let pid_file = &deployment::pid_file(&self.root, name);
             let mut command = process::quorate(&member.command[1..]).map_err(failed)?;
             command.envs([process_marker(&format!("{CLUSTER}/{name}"), pid_file)]);
             let pid = self.start(name, command)?;

@@ -4,11 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use quorate_node::playbook::Playbook;
-use quorate_ops::deployment::system::Include;
 use quorate_ops::deployment::{
-    Addresses, Budget, Deployment, Member, Patience, PinnedPlaybook, Policy, RaftTimes,
-    faults_default,
+    Addresses, Deployment, Include, Member, PinnedPlaybook, faults_default,
 };
+use quorate_ops::{description, files};
 use serde_json::json;
 
 use super::ports::Ports;
@@ -16,24 +15,26 @@ use super::ports::Ports;
 pub(super) const CLUSTER: &str = "shop";
 pub(super) const OPERATORS: [&str; 3] = ["ana", "ben", "chen"];
 
-const FRESHNESS_MS: u64 = 8_000;
-const GRACE_MS: u64 = 5_000;
 const VIEW_CHANGE_PLAYBOOK: &str = include_str!("../../../deploy/playbooks/view-change.toml");
 
-/// Returns the default policy with shorter waits. Budgets keep their size and period.
-fn policy(members: usize) -> Policy {
-    let mut policy = Policy::real(members);
-    for (rule, value) in &mut policy.rules {
-        match *rule {
-            "freshness" => *value = FRESHNESS_MS.to_string(),
-            "grace" => *value = GRACE_MS.to_string(),
-            // Lets the second ban get as far as the budget.
-            "ban-cap" => *value = "2".to_owned(),
-            _ => {}
-        }
-    }
-    let cluster = Budget { cooldown_ms: 0, ..policy.cluster };
-    Policy { skew_ms: 1_000, max_age_ms: 10_000, veto_ms: GRACE_MS, cluster, ..policy }
+/// The charter's shorter waits. Budgets keep their size and period.
+const SETTINGS: [&str; 7] = [
+    "freshness=8s",
+    "grace=5s",
+    "skew=1s",
+    "max-age=10s",
+    "irreversible.veto-window=5s",
+    "budget.cluster.cooldown=0s",
+    // Lets the second ban get as far as the budget.
+    "ban-cap=2",
+];
+const AGENT: &str = "probe = { interval_ms = 500, freshness_ms = 8000 }";
+/// Long enough for a debug build on a busy host.
+const COORDINATOR: &str =
+    "raft = { heartbeat_ms = 150, election_min_ms = 1200, election_max_ms = 1600 }";
+
+pub(super) fn pid_file(root: &Path, member: &str) -> PathBuf {
+    root.join(format!("member-{member}/pid"))
 }
 
 pub(super) fn data_directory(root: &Path, member: &str) -> PathBuf {
@@ -65,12 +66,11 @@ fn member(
         format!("--member={address}"),
         format!("--data={data}")
     ]);
-    let pid_file = root.join(format!("member-{name}/pid"));
     let tables = json!({
         "member_process": {
             "command": gated,
             "directory": ".",
-            "pid_file": pid_file.display().to_string(),
+            "pid_file": pid_file(root, &name).display().to_string(),
             "log_file": format!("../logs/{name}.log"),
         },
         "gate": { "directory": data },
@@ -82,18 +82,18 @@ fn member(
             "start_alone": { "forensic_dir": "data/copies" },
         } },
     });
-    let evidence = json!({ "evidence": { "format": "exec", "command": adapter } });
+    let own_tables = json!({
+        "evidence": { "format": "exec", "command": adapter },
+        "adapter": { "ban-list": { "url": format!("http://{address}/bans") } },
+    });
     Ok(Member {
         name: name.parse()?,
-        domain: None,
         probe: format!("http://{address}/health"),
         command,
-        pid_file,
-        ban_list: Some(format!("http://{address}/bans")),
         include: Some(Include {
             file: "exec.toml".to_owned(),
             text: toml::to_string(&tables)?,
-            agent_tables: format!("\n{}", toml::to_string(&evidence)?),
+            agent_tables: format!("\n{}", toml::to_string(&own_tables)?),
             ..Include::default()
         }),
     })
@@ -111,15 +111,11 @@ pub(super) fn describe(
         client_port: port,
         peer_port: port + 1,
     };
+    // Real deployments refuse signatures of a network with the part `demo`.
+    let network = "quorate.local/demo".parse()?;
     Ok(Deployment {
-        // Real deployments refuse signatures of a network with the part `demo`.
-        network: "quorate.local/demo".parse()?,
-        cluster: CLUSTER.parse()?,
-        adapter: "exec".parse()?,
-        policy: policy(members.len()),
-        members,
+        settings: SETTINGS.map(str::to_owned).to_vec(),
         coordinators: ports.coordinators().map(coordinator).collect(),
-        shared_hosts: Vec::new(),
         faults: faults_default(ports.coordinators().count().try_into()?),
         operators: OPERATORS.map(str::to_owned).to_vec(),
         playbooks: vec![PinnedPlaybook {
@@ -127,9 +123,21 @@ pub(super) fn describe(
             file: "view-change.toml".to_owned(),
             text: VIEW_CHANGE_PLAYBOOK.to_owned(),
         }],
-        patience: Patience { probe_interval_ms: 500, freshness_ms: FRESHNESS_MS, ..Patience::REAL },
-        // Long enough for a debug build on a busy host.
-        raft: Some(RaftTimes { heartbeat_ms: 150, election_min_ms: 1_200, election_max_ms: 1_600 }),
-        reader_listen: Some(ports.reader()),
+        ..Deployment::new(network, CLUSTER.parse()?, "exec".parse()?, members)
     })
+}
+
+/// Gives the daemons under `root` their shorter timers, and the first coordinator a listener for browsers.
+pub(super) fn adjust(root: &Path, ports: Ports) -> Result<(), Box<dyn std::error::Error>> {
+    let change = |name: String, more: &str| -> Result<(), Box<dyn std::error::Error>> {
+        let mut settings: toml::Table = files::read_edited(&root.join(&name))?.parse()?;
+        description::merge(&mut settings, more.parse()?);
+        Ok(std::fs::write(root.join(name), settings.to_string())?)
+    };
+    for id in 1..=ports.coordinators().count() {
+        change(format!("coordinator-{id}/coordinator.toml"), COORDINATOR)?;
+    }
+    let reader = format!("reader_listen = '{}'", ports.reader());
+    change("coordinator-1/coordinator.toml".to_owned(), &reader)?;
+    ports.members().try_for_each(|(name, _)| change(format!("agent-{name}/agent.toml"), AGENT))
 }

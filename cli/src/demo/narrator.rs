@@ -2,8 +2,9 @@
 
 use std::time::Instant;
 
+use quorate_attest::remediation::Class;
 use quorate_attest::shell;
-use quorate_ops::deployment::Policy;
+use quorate_ops::deployment::VETO_MS;
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -103,7 +104,7 @@ impl Narrator {
             0 => "A fork would be detected; --coordinators 4 prevents it.".to_owned(),
             faults => format!("{faults} of them may be Byzantine."),
         };
-        let (short, default) = (&deployment.policy, Policy::real(members.len()));
+        let irreversible = cluster.charter.policy(&deployment.cluster, Class::Irreversible);
         let board = format!("http://{}/", cluster.ports.reader());
         let text = format!(
             "Quorate {version} demo. NOT FOR PRODUCTION: its signatures are valid nowhere else.\n\
@@ -116,8 +117,8 @@ impl Narrator {
             version = env!("CARGO_PKG_VERSION"),
             members = list(&members),
             operators = list(&OPERATORS),
-            veto = span(short.veto_ms),
-            default_veto = span(default.veto_ms),
+            veto = span(irreversible.map_or(0, |it| it.veto.get())),
+            default_veto = span(VETO_MS),
             status = status_command(cluster),
         );
         let endpoints = deployment.coordinators.iter().zip(1_u16..);

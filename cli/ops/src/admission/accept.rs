@@ -220,7 +220,7 @@ pub(crate) fn is_configuration(name: &str) -> bool {
     let parts: Vec<_> = file.components().collect();
     let is_known = name.ends_with(".toml")
         || name == "playbooks/.keep"
-        || name == crate::deployment::system::SETUP_FILE;
+        || name == crate::deployment::SETUP_FILE;
     matches!(parts.as_slice(), [Component::Normal(_)]) && is_known
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
 
-use crate::deployment::{Deployment, HostPort, Member, Patience, PinnedPlaybook, Policy};
+use crate::deployment::{Deployment, HostPort, Member, PinnedPlaybook};
 use crate::failure::Failure;
 
 /// A function that describes a cluster from the deployment's file.
@@ -52,20 +52,7 @@ impl Cluster {
 
     /// Returns a deployment of this cluster alone, with the settings of `init`.
     pub(crate) fn deployment(&self, network: &NetworkName) -> Deployment {
-        Deployment {
-            network: network.clone(),
-            cluster: self.name.clone(),
-            adapter: self.adapter.clone(),
-            members: self.members.clone(),
-            coordinators: Vec::new(),
-            shared_hosts: Vec::new(),
-            faults: 0,
-            operators: Vec::new(),
-            policy: Policy::real(self.members.len()),
-            playbooks: self.playbooks.clone(),
-            patience: Patience::REAL,
-            raft: None,
-            reader_listen: None,
-        }
+        let Self { name, adapter, members, playbooks, .. } = self.clone();
+        Deployment { playbooks, ..Deployment::new(network.clone(), name, adapter, members) }
     }
 }

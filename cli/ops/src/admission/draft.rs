@@ -460,7 +460,7 @@ impl Editor<'_> {
         self.charter.member.extend(described.members.iter().map(|member| MemberLine {
             cluster: name.clone(),
             member: member.name.clone(),
-            domain: member.domain.clone(),
+            domain: None,
         }));
         let before = self.charter.cluster.len();
         self.charter.cluster.push(ClusterLine { name, adapter, gate: Gate::Closed });

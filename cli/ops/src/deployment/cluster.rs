@@ -212,11 +212,8 @@ impl ClusterOptions {
         let command = self.command.as_deref().unwrap_or_default();
         Member {
             name: name.clone(),
-            domain: None,
             probe: filled(&self.probes(named, address)),
             command: command.split_whitespace().map(filled).collect(),
-            pid_file: PathBuf::from("data/member.pid"),
-            ban_list: None,
             include: None,
         }
     }

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 use quorate_attest::charter::CoordinatorAddress;
 use quorate_attest::id::ClusterId;
 use quorate_attest::run;
 use quorate_member::profile::{array, quoted};
 
-use super::{Addresses, Deployment, HostPort, Member, RaftTimes, is_loopback};
+use super::charter::FRESHNESS_MS;
+use super::{Addresses, Deployment, HostPort, Member, is_loopback};
 
 /// Formats a member's probe as a string, or its several probes as a list.
 fn probes(member: &Member) -> String {
@@ -56,51 +57,25 @@ pub(crate) struct AgentAt {
     pub(crate) address: Option<HostPort>,
 }
 
-/// Returns the addresses of a new deployment's coordinators.
-fn coordinators(deployment: &Deployment) -> Coordinators {
-    let address = |one: &Addresses| CoordinatorAddress { client: one.client(), peer: one.peer() };
-    (1..).zip(deployment.coordinators.iter().map(address)).collect()
+/// Gives the coordinators of a new deployment their ids.
+pub(crate) fn numbered(all: &[Addresses]) -> Coordinators {
+    (1..).zip(all.iter().map(Addresses::recorded)).collect()
 }
 
-/// `coordinator-ID/coordinator.toml`.
-pub(super) fn coordinator(deployment: &Deployment, at: usize) -> String {
-    let Some(own) = deployment.coordinators.get(at) else { return String::new() };
-    let listen = [own.client_port, own.peer_port].map(|port| own.listen(port));
-    let reader = deployment.reader_listen.filter(|_| at == 0);
-    coordinator_among(at as u64 + 1, listen, &coordinators(deployment), reader, deployment.raft)
-}
-
-/// The configuration of coordinator `id`, which listens for clients and for peers at `listen`.
-pub(crate) fn coordinator_among(
-    id: u64,
-    listen: [SocketAddr; 2],
-    all: &Coordinators,
-    reader: Option<SocketAddr>,
-    raft: Option<RaftTimes>,
-) -> String {
+/// The configuration of coordinator `id`, which listens at `own`.
+pub(crate) fn coordinator(id: u64, own: &Addresses, all: &Coordinators) -> String {
     let mut file =
         String::from("# A coordinator. `quorate coordinator run --config` reads this file.\n");
     let _ = writeln!(file, "id = {id}");
     file.push_str("# Clients, agents and browsers; mutual TLS.\n");
-    line(&mut file, "listen", &listen[0].to_string());
+    line(&mut file, "listen", &own.listen(own.client_port).to_string());
     file.push_str("# The other coordinators only.\n");
-    line(&mut file, "peer_listen", &listen[1].to_string());
-    if let Some(reader) = reader {
-        file.push_str("# Plain text, role reader, loopback: in a demo only.\n");
-        line(&mut file, "reader_listen", &reader.to_string());
-    }
+    line(&mut file, "peer_listen", &own.listen(own.peer_port).to_string());
     line(&mut file, "data_dir", "data");
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "cosign_key", "cosign.pem");
     file.push_str(SINKS);
     file.push_str(TLS);
-    if let Some(raft) = raft {
-        let _ = write!(
-            file,
-            "\n[raft]\nheartbeat_ms = {}\nelection_min_ms = {}\nelection_max_ms = {}\n",
-            raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms,
-        );
-    }
     file.push_str("\n[peers]\n");
     all.iter().for_each(|(id, one)| line(&mut file, &id.to_string(), &one.peer));
     file.push_str("\n[clients]\n");
@@ -113,7 +88,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     let mut addresses = agent_addresses(deployment).unwrap_or_default().into_iter();
     let at = |member: &Member| AgentAt { id: member.name.to_string(), address: addresses.next() };
     let agents: Vec<AgentAt> = deployment.members.iter().map(at).collect();
-    agent_among(deployment, own, &coordinators(deployment), &agents)
+    agent_among(deployment, own, &numbered(&deployment.coordinators), &agents)
 }
 
 /// The configuration of `own`'s agent. `agents` are in the order of the deployment's members.
@@ -125,7 +100,6 @@ pub(crate) fn agent_among(
 ) -> String {
     let own_agent = deployment.members.iter().zip(agents).find(|(one, _)| one.name == own.name);
     let id = own_agent.map_or(own.name.as_str(), |(_, agent)| agent.id.as_str());
-    let patience = deployment.patience;
     let mut file = String::from("# An agent. `quorate agent run --config` reads this file.\n");
     line(&mut file, "name", &format!("{}/agent/{id}", deployment.network));
     let guards_nothing = deployment.guards_nothing();
@@ -163,13 +137,9 @@ pub(crate) fn agent_among(
     let _ = write!(
         file,
         "\n# The health check of its own member, and how many failures in a row make it suspect.\n\
-         [probe]\naddress = {}\ninterval_ms = {}\ntimeout_ms = {}\n\
-         failures = {}\nfreshness_ms = {}\n",
+         [probe]\naddress = {}\ninterval_ms = 1000\ntimeout_ms = 5000\n\
+         failures = 3\nfreshness_ms = {FRESHNESS_MS}\n",
         probes(own),
-        patience.probe_interval_ms,
-        patience.probe_timeout_ms,
-        patience.failures,
-        patience.freshness_ms,
     );
     if let Some(include) = &own.include {
         file.push_str(&include.access);
@@ -178,18 +148,13 @@ pub(crate) fn agent_among(
         let _ = write!(
             file,
             "\n# The process that `restart` stops and starts. No shell is involved.\n\
-             [member_process]\ncommand = {}\npid_file = {}\nstable_ms = {}\n",
+             [member_process]\ncommand = {}\npid_file = \"data/member.pid\"\nstable_ms = 30000\n",
             array(&own.command),
-            quoted(&own.pid_file.to_string_lossy()),
-            patience.stable_ms,
         );
         // A gate says there why it waits.
         if own.command.get(1).is_some_and(|word| word == "gate") {
             line(&mut file, "log_file", "data/member.log");
         }
-    }
-    if let Some(url) = &own.ban_list {
-        let _ = write!(file, "\n[adapter.ban-list]\nurl = {}\n", quoted(url));
     }
     file.push_str(&peer_statements(id, agents));
     for peer in deployment.members.iter().filter(|peer| peer.name != own.name) {
@@ -203,14 +168,17 @@ pub(crate) fn agent_among(
     file
 }
 
-/// `config.toml`: a context for each operator; the first is the default.
-pub(super) fn contexts(deployment: &Deployment) -> String {
+/// `config.toml` of a deployment whose operators' folders are beside it.
+pub(crate) fn contexts(
+    operators: &[String],
+    coordinators: &Coordinators,
+    cluster: Option<&ClusterId>,
+) -> String {
     let folder = |operator: &String| (operator.clone(), format!("operators/{operator}"));
-    let operators: Vec<_> = deployment.operators.iter().map(folder).collect();
-    contexts_of(&operators, &coordinators(deployment), Some(&deployment.cluster))
+    contexts_of(&Vec::from_iter(operators.iter().map(folder)), coordinators, cluster)
 }
 
-/// A context for each pair of an operator and the folder of that operator's identity.
+/// A context for each pair of an operator and the folder of that operator's identity. The first is the default.
 pub(crate) fn contexts_of(
     operators: &[(String, String)],
     coordinators: &Coordinators,
@@ -272,7 +240,7 @@ pub fn agent_addresses(deployment: &Deployment) -> Option<Vec<HostPort>> {
 
 /// Gives each agent a listener on its member's host, or on `common_host`. Agents on separate hosts get
 /// the same port, so that one firewall rule serves all. Returns `None` if the ports run out.
-pub fn agent_listeners(
+pub(super) fn agent_listeners(
     members: &[Member],
     common_host: Option<&str>,
     first_port: u16,

@@ -16,26 +16,24 @@
 pub(crate) mod charter;
 mod cluster;
 pub(crate) mod config;
-pub mod system;
 mod verify;
 mod warnings;
 mod write;
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
 
-use quorate_attest::charter::{BudgetLine, ClassLine, RuleLine};
-use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
-use quorate_attest::log_time::Span;
+use quorate_attest::charter::CoordinatorAddress;
+use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
 use quorate_attest::run;
-pub use quorate_member::profile::{HostPort, parse_host};
+pub use quorate_member::profile::{HostPort, Include, SETUP_FILE, parse_host};
 use quorate_node::playbook::Playbook;
 
-pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
+pub use charter::{RecoveryTime, VETO_MS, faults_default};
 pub(crate) use cluster::any_of;
 pub use cluster::{ClusterOptions, NamedMember, check_cluster, distinct};
-pub use config::{agent_addresses, agent_listeners, free_listener, member_endpoint};
+pub use config::{agent_addresses, free_listener, member_endpoint};
 pub use warnings::warning_lines;
+pub(crate) use write::folder_name;
 pub use write::{Written, enrol, write};
 
 use crate::failure::Failure;
@@ -63,6 +61,11 @@ impl Addresses {
     /// `host:port` for the other coordinators.
     pub fn peer(&self) -> String {
         self.at(self.peer_port).to_string()
+    }
+
+    /// Both, as a charter records them.
+    pub(crate) fn recorded(&self) -> CoordinatorAddress {
+        CoordinatorAddress { client: self.client(), peer: self.peer() }
     }
 
     /// The socket to listen on: the host itself if it is an address, else every interface.
@@ -131,18 +134,19 @@ pub fn addresses(hosts: &[String], count: u16, port: u16) -> Option<Vec<Addresse
 pub struct Member {
     /// Its name, also its agent's id.
     pub name: MemberId,
-    /// Its failure domain.
-    pub domain: Option<Domain>,
     /// The addresses of its probes, one per line.
     pub probe: String,
     /// Its start command; empty if its agent cannot restart it.
     pub command: Vec<String>,
-    /// Its pid file.
-    pub pid_file: PathBuf,
-    /// Its ban list, if it has one.
-    pub ban_list: Option<String>,
     /// The tables for its system, if `init` knows that system.
-    pub include: Option<system::Include>,
+    pub include: Option<Include>,
+}
+
+impl Member {
+    /// Describes a member without a probe or a command.
+    pub const fn plain(name: MemberId) -> Self {
+        Self { name, probe: String::new(), command: Vec::new(), include: None }
+    }
 }
 
 /// A playbook that the charter pins and every agent gets a copy of.
@@ -154,43 +158,6 @@ pub struct PinnedPlaybook {
     pub file: String,
     /// The exact text whose digest is pinned.
     pub text: String,
-}
-
-/// Raft's timeouts, in milliseconds.
-#[derive(Debug, Clone, Copy)]
-pub struct RaftTimes {
-    /// The interval between the leader's heartbeats.
-    pub heartbeat_ms: u64,
-    /// The minimum election timeout.
-    pub election_min_ms: u64,
-    /// The maximum election timeout.
-    pub election_max_ms: u64,
-}
-
-/// The agents' timeouts, in milliseconds.
-#[derive(Debug, Clone, Copy)]
-pub struct Patience {
-    /// The interval between probes.
-    pub probe_interval_ms: u64,
-    /// The timeout of one probe.
-    pub probe_timeout_ms: u64,
-    /// Probes that must fail in a row.
-    pub failures: u32,
-    /// The time for which an observation is valid.
-    pub freshness_ms: u64,
-    /// The time for which a restarted member must stay up.
-    pub stable_ms: u64,
-}
-
-impl Patience {
-    /// The defaults for real clusters.
-    pub const REAL: Patience = Patience {
-        probe_interval_ms: 1_000,
-        probe_timeout_ms: 5_000,
-        failures: 3,
-        freshness_ms: 15_000,
-        stable_ms: 30_000,
-    };
 }
 
 /// The description of a deployment, without its keys.
@@ -210,26 +177,46 @@ pub struct Deployment {
     /// f: the number of Byzantine coordinators tolerated.
     pub faults: u32,
     pub operators: Vec<String>,
-    /// The charter's numeric settings.
-    pub policy: Policy,
+    /// Whether the cluster is only watched at first.
+    pub is_watched: bool,
+    /// The members that apply bans and do not vote.
+    pub enforcers: Vec<MemberId>,
+    /// The charter's values that differ from the defaults, as `charter set` takes them.
+    pub settings: Vec<String>,
     pub playbooks: Vec<PinnedPlaybook>,
-    /// The agents' timeouts.
-    pub patience: Patience,
-    /// Raft's timeouts, if they differ from the defaults.
-    pub raft: Option<RaftTimes>,
-    /// A plain-text listener of role `reader` at the first coordinator: the demo only.
-    pub reader_listen: Option<SocketAddr>,
 }
 
 impl Deployment {
+    /// Describes a cluster that has no coordinators, operators or playbooks yet.
+    pub fn new(
+        network: NetworkName,
+        cluster: ClusterId,
+        adapter: AdapterName,
+        members: Vec<Member>,
+    ) -> Self {
+        let (coordinators, shared_hosts, faults, operators) = Default::default();
+        let (is_watched, enforcers, settings, playbooks) = Default::default();
+        Self {
+            network,
+            cluster,
+            adapter,
+            members,
+            coordinators,
+            shared_hosts,
+            faults,
+            operators,
+            is_watched,
+            enforcers,
+            settings,
+            playbooks,
+        }
+    }
+
     /// Returns whether its hosts only run actions, and guard no system.
     pub fn guards_nothing(&self) -> bool {
         self.adapter.as_str() == run::ADAPTER
     }
 }
-
-/// The numeric lines of a charter.
-type Numbers = (Vec<ClassLine>, Vec<BudgetLine>, Vec<RuleLine>, Span);
 
 /// Pairs the id of each coordinator with the member whose probe names the same host.
 ///
@@ -280,7 +267,8 @@ mod tests {
         let ports = |members: &str| {
             let named = members.split(',').map(|one| one.parse().unwrap()).collect();
             let options = ClusterOptions::new("process".parse().unwrap(), named);
-            let listeners = agent_listeners(&options.members(&[]).unwrap(), None, 7702).unwrap();
+            let listeners =
+                config::agent_listeners(&options.members(&[]).unwrap(), None, 7702).unwrap();
             Vec::from_iter(listeners.iter().map(|one| one.port))
         };
         assert_eq!(ports("a=10.0.0.1:80,b=10.0.0.2:80,c"), [7702; 3]);

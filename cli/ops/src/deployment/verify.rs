@@ -7,8 +7,7 @@ use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
 use quorate_platform::key_file;
 
-use super::system::Include;
-use super::{Deployment, Member};
+use super::{Deployment, Include, Member};
 use crate::failure::{Failure, chain};
 use crate::files;
 

@@ -4,12 +4,13 @@
 //! deployment never appears under the final name.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::{fs, slice};
 
 use quorate_attest::charter::{Charter, CharterWarning};
 use quorate_attest::id::{CharterId, ClusterId, JournalInstance, KeyName, Origin};
-use quorate_attest::key::{KeyType, NoteSigner};
+use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::number::Incarnation;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -17,15 +18,15 @@ use quorate_attest::watch::HostMode;
 use quorate_member::profile::MEMBER_TLS;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
-use quorate_platform::authority::Authority;
 use quorate_platform::identity::{Identity, Role};
 use quorate_platform::key_file;
 
 use super::charter::{Keys, first};
 use super::verify::verify;
-use super::{Deployment, RecoveryTime, config};
+use super::{Deployment, Member, RecoveryTime, SETUP_FILE, config};
 use crate::failure::{Failure, chain};
-use crate::{files, tls};
+use crate::join::key_name;
+use crate::{amendment, files, tls};
 
 /// A summary of the written deployment.
 #[derive(Debug)]
@@ -34,6 +35,8 @@ pub struct Written {
     pub origin: Origin,
     /// The charter's digest, which operators compare.
     pub charter: CharterId,
+    /// The number of cosignatures that a certificate needs.
+    pub threshold: u32,
     /// The classes of action that the loss of one operator or member would block.
     pub warnings: BTreeSet<CharterWarning>,
     /// The waits that the charter imposes on the recovery of a dead cluster.
@@ -46,6 +49,7 @@ impl Written {
         Self {
             origin: charter.origin.clone(),
             charter: charter.id(),
+            threshold: charter.threshold,
             warnings: charter.warnings(),
             recovery: RecoveryTime::of(charter, cluster),
         }
@@ -68,17 +72,11 @@ pub fn write(deployment: &Deployment, directory: &Path) -> Result<Written, Failu
     let unfinished = directory.with_file_name(name);
     let new_parents: Vec<&Path> =
         unfinished.ancestors().skip(1).take_while(|it| !it.exists()).collect();
-    let written = Writer { deployment, root: &unfinished }.run().and_then(|written| {
-        verify(deployment, &unfinished)?;
-        fs::rename(&unfinished, directory).map_err(|error| Failure::file(directory, error))?;
-        Ok(written)
+    let written = files::create_directory(directory, &unfinished, |root| {
+        let written = Writer { deployment, root }.run()?;
+        verify(deployment, root).map(|()| written)
     });
-    if written.is_err() && unfinished.exists() {
-        // Report the original failure, even if the clean-up fails too.
-        drop(fs::remove_dir_all(&unfinished));
-        drop(new_parents.into_iter().try_for_each(fs::remove_dir));
-    }
-    written
+    written.inspect_err(|_| drop(new_parents.into_iter().try_for_each(fs::remove_dir)))
 }
 
 struct Writer<'a> {
@@ -88,186 +86,147 @@ struct Writer<'a> {
 
 impl Writer<'_> {
     fn run(&self) -> Result<Written, Failure> {
-        self.directory(self.root)?;
-        let origin = self.origin()?;
-        let (keys, operators) = self.keys()?;
-        let charter = first(self.deployment, origin, &keys)
-            .map_err(|error| Failure::usage(error.to_string()))?;
+        let Deployment { network, cluster, operators, coordinators, .. } = self.deployment;
+        let (root, charter) = (self.root, self.charter()?);
+        let (leaf, authority) = (charter.to_bytes(), tls::create_authority(root, network)?);
+        let all = config::numbered(coordinators);
+        let certify = |role: Role, id: &str, hosts: &[String]| {
+            let folder = self.folder(role, id);
+            tls::certify(&authority, &folder, &self.identity(role, id)?, hosts).map(|()| folder)
+        };
+        files::create(&root.join("charter.leaf"), &leaf)?;
+        let contexts = config::contexts(operators, &all, Some(cluster));
+        files::create(&root.join("config.toml"), contexts.as_bytes())?;
+        create_folder(&root.join("reader"))?;
+        certify(Role::Reader, "monitoring", &[])?;
+        operators.iter().try_for_each(|name| certify(Role::Operator, name, &[]).map(drop))?;
+        let secrets = files::notify::Secrets::generate()?;
+        for (id, own) in (1_u64..).zip(coordinators) {
+            let folder = certify(Role::Coordinator, &id.to_string(), slice::from_ref(&own.host))?;
+            files::create(&folder.join("charter.leaf"), &leaf)?;
+            secrets.write(&folder)?;
+            let path = folder.join("coordinator.toml");
+            files::create_private(&path, config::coordinator(id, own, &all).as_bytes())?;
+            quorate_coordinator::storage::create(&path)
+                .map_err(|error| Failure::file(&path, chain(&error)))?;
+        }
+        for member in &self.deployment.members {
+            let folder = certify(Role::Agent, member.name.as_str(), &[])?;
+            files::create(&folder.join("charter.leaf"), &leaf)?;
+            self.agent(member, &folder)?;
+        }
+        self.member_certificates()?;
+        Ok(Written::of(&charter.statement, cluster))
+    }
+
+    /// Generates every signing key, and returns the charter with every operator's signature.
+    fn charter(&self) -> Result<Signed<Charter>, Failure> {
+        let deployment = self.deployment;
+        let (mut keys, mut signers, mut salt) = (Keys::default(), Vec::new(), [0; 16]);
+        for name in &deployment.operators {
+            let (key, path) = self.key(Role::Operator, name)?;
+            signers.push(NoteSigner::new(key.name().clone(), key_file::load(&path)?));
+            keys.operators.push(key);
+        }
+        for id in 1..=deployment.coordinators.len() {
+            keys.coordinators.push(self.key(Role::Coordinator, &id.to_string())?.0);
+        }
+        for member in &deployment.members {
+            keys.agents.push(self.key(Role::Agent, member.name.as_str())?.0);
+        }
+        files::random(&mut salt)?;
+        let origin =
+            Origin { network: deployment.network.clone(), incarnation: Incarnation::MIN, salt };
+        let charter =
+            first(deployment, origin, &keys).map_err(|why| Failure::usage(why.to_string()))?;
         // Parsing validates: a charter that could not work is refused here, before anything starts.
         // The limits come first, because a text far past them is not parsed at all.
         if let Some(excess) = charter.excesses().first() {
             return Err(Failure::usage(format!("invalid charter: {excess}")));
         }
-        let charter = Charter::parse(&charter.text())
+        let mut charter = Charter::parse(&charter.text())
             .map_err(|error| Failure::usage(format!("invalid charter: {error}")))?;
-        for pinned in &self.deployment.playbooks {
-            pinned
-                .playbook
-                .check(&charter, &self.deployment.cluster)
-                .map_err(|why| Failure::usage(format!("{}: {why}", pinned.file)))?;
+        if !deployment.settings.is_empty() {
+            amendment::set(&mut charter, &deployment.settings)?;
         }
-        let leaf = sign(charter.clone(), &operators).to_bytes();
-        let authority = tls::create_authority(self.root, &self.deployment.network)?;
-        self.file("charter.leaf", &leaf)?;
-        self.identity(&authority, Role::Reader, "monitoring", "reader", &[])?;
-        self.file("config.toml", config::contexts(self.deployment).as_bytes())?;
-        for operator in &self.deployment.operators {
-            self.identity(
-                &authority,
-                Role::Operator,
-                operator,
-                &format!("operators/{operator}"),
-                &[],
-            )?;
+        for pinned in &deployment.playbooks {
+            let checked = pinned.playbook.check(&charter, &deployment.cluster);
+            checked.map_err(|why| Failure::usage(format!("{}: {why}", pinned.file)))?;
         }
-        let secrets = files::notify::Secrets::generate()?;
-        for (at, addresses) in self.deployment.coordinators.iter().enumerate() {
-            let (id, folder) = ((at + 1).to_string(), format!("coordinator-{}", at + 1));
-            let hosts = std::slice::from_ref(&addresses.host);
-            self.identity(&authority, Role::Coordinator, &id, &folder, hosts)?;
-            self.file(&format!("{folder}/charter.leaf"), &leaf)?;
-            secrets.write(&self.root.join(&folder))?;
-            let text = config::coordinator(self.deployment, at);
-            self.settings(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
-            self.stores(&self.root.join(&folder).join("coordinator.toml"))?;
+        let lines = signers.iter().map(|signer| signer.sign(&charter)).collect();
+        Ok(Signed::new(charter, lines))
+    }
+
+    /// Writes the journal, the settings and the playbooks of the agent in `folder`.
+    fn agent(&self, member: &Member, folder: &Path) -> Result<(), Failure> {
+        let (deployment, data) = (self.deployment, folder.join("data"));
+        let settings =
+            |name: &str, text: &str| files::create_private(&folder.join(name), text.as_bytes());
+        for pinned in &deployment.playbooks {
+            create_folder(&folder.join("playbooks"))?;
+            files::create(&folder.join("playbooks").join(&pinned.file), pinned.text.as_bytes())?;
         }
-        for member in &self.deployment.members {
-            let folder = format!("agent-{}", member.name);
-            self.identity(&authority, Role::Agent, member.name.as_str(), &folder, &[])?;
-            self.file(&format!("{folder}/charter.leaf"), &leaf)?;
-            self.playbooks(&folder)?;
-            let data = self.root.join(&folder).join("data");
-            key_file::create_directory(&data)?;
-            let name = self.name(Role::Agent, member.name.as_str())?;
-            enrol(&data, name, self.deployment.cluster.clone())?;
-            let text = config::agent(self.deployment, member);
-            self.settings(&format!("{folder}/agent.toml"), text.as_bytes())?;
-            if charter.is_watched(&self.deployment.cluster) {
-                self.file(&format!("{folder}/{}", HostMode::Watching), b"")?;
-            }
-            if let Some(include) = &member.include {
-                self.settings(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
-                if let Some(script) = &include.setup {
-                    let name = format!("{folder}/{}", super::system::SETUP_FILE);
-                    self.settings(&name, script.as_bytes())?;
-                }
-            }
+        key_file::create_directory(&data)?;
+        let name = self.identity(Role::Agent, member.name.as_str())?.key_name();
+        enrol(&data, name, deployment.cluster.clone())?;
+        settings("agent.toml", &config::agent(deployment, member))?;
+        if deployment.is_watched {
+            files::create(&folder.join(HostMode::Watching.as_str()), b"")?;
         }
-        self.member_certificates()?;
-        Ok(Written::of(&charter, &self.deployment.cluster))
+        let Some(include) = &member.include else { return Ok(()) };
+        settings(&include.file, &include.text)?;
+        include.setup.iter().try_for_each(|script| settings(SETUP_FILE, script))
     }
 
     /// Writes the members' own authority and certificates, if their commands use them.
     fn member_certificates(&self) -> Result<(), Failure> {
         let Deployment { members, network, cluster, .. } = self.deployment;
-        let hosts = members
-            .iter()
-            .filter_map(|it| Some((&it.name, it.include.as_ref()?.certified_host.clone()?)));
+        let hosts = members.iter().filter_map(|it| {
+            Some((it.name.as_str(), it.include.as_ref()?.certified_host.clone()?))
+        });
         let hosts = Vec::from_iter(hosts);
         if hosts.is_empty() {
             return Ok(());
         }
         let authority = tls::members::create(&tls::members::folder(self.root, cluster), network)?;
         for (name, host) in hosts {
-            let folder = format!("agent-{name}/{MEMBER_TLS}");
-            self.identity(&authority, Role::Agent, name.as_str(), &folder, &[host])?;
+            let folder = self.folder(Role::Agent, name).join(MEMBER_TLS);
+            create_folder(&folder)?;
+            tls::certify(&authority, &folder, &self.identity(Role::Agent, name)?, &[host])?;
         }
         Ok(())
     }
 
-    /// Writes an agent's copies of the playbooks.
-    fn playbooks(&self, folder: &str) -> Result<(), Failure> {
-        if self.deployment.playbooks.is_empty() {
-            return Ok(());
-        }
-        self.directory(&self.root.join(folder).join("playbooks"))?;
-        for playbook in &self.deployment.playbooks {
-            let name = format!("{folder}/playbooks/{}", playbook.file);
-            self.file(&name, playbook.text.as_bytes())?;
-        }
-        Ok(())
+    /// Generates a signing key in a new folder, and also returns its path.
+    fn key(&self, role: Role, id: &str) -> Result<(VerifierKey, PathBuf), Failure> {
+        let (name, folder) = (self.identity(role, id)?.key_name(), self.folder(role, id));
+        create_folder(&folder)?;
+        let kind = if role == Role::Coordinator { KeyType::Cosignature } else { KeyType::Note };
+        let path = folder.join(key_name(role));
+        Ok((files::generate_key(&path, name, kind)?, path))
     }
 
-    fn origin(&self) -> Result<Origin, Failure> {
-        let mut salt = [0; 16];
-        files::random(&mut salt)?;
-        let network = self.deployment.network.clone();
-        Ok(Origin { network, incarnation: Incarnation::MIN, salt })
-    }
-
-    /// Generates every signing key, and returns the operators' signers for the charter.
-    fn keys(&self) -> Result<(Keys, Vec<NoteSigner>), Failure> {
-        let mut operators = Vec::new();
-        let mut keys = Keys { coordinators: Vec::new(), operators: Vec::new(), agents: Vec::new() };
-        for operator in &self.deployment.operators {
-            let name = self.name(Role::Operator, operator)?;
-            let folder = self.root.join("operators").join(operator);
-            self.directory(&folder)?;
-            let path = folder.join("key.pem");
-            keys.operators.push(files::generate_key(&path, name.clone(), KeyType::Note)?);
-            operators.push(NoteSigner::new(name, key_file::load(&path)?));
-        }
-        for at in 0..self.deployment.coordinators.len() {
-            let folder = self.root.join(format!("coordinator-{}", at + 1));
-            self.directory(&folder)?;
-            let name = self.name(Role::Coordinator, &(at + 1).to_string())?;
-            let path = folder.join("cosign.pem");
-            keys.coordinators.push(files::generate_key(&path, name, KeyType::Cosignature)?);
-        }
-        for member in &self.deployment.members {
-            let folder = self.root.join(format!("agent-{}", member.name));
-            self.directory(&folder)?;
-            let name = self.name(Role::Agent, member.name.as_str())?;
-            keys.agents.push(files::generate_key(&folder.join("vote.pem"), name, KeyType::Note)?);
-        }
-        Ok((keys, operators))
-    }
-
-    fn name(&self, role: Role, id: &str) -> Result<KeyName, Failure> {
+    fn identity(&self, role: Role, id: &str) -> Result<Identity, Failure> {
         Identity::new(self.deployment.network.clone(), role, id)
-            .map(|identity| identity.key_name())
             .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))
     }
 
-    /// Writes the TLS certificate of one identity, its key, and the authority beside them.
-    fn identity(
-        &self,
-        authority: &Authority,
-        role: Role,
-        id: &str,
-        folder: &str,
-        hosts: &[String],
-    ) -> Result<(), Failure> {
-        let identity = Identity::new(self.deployment.network.clone(), role, id)
-            .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
-        let directory = self.root.join(folder);
-        self.directory(&directory)?;
-        tls::certify(authority, &directory, &identity, hosts)
-    }
-
-    /// Creates the stores of one coordinator: `run` never does.
-    fn stores(&self, config: &Path) -> Result<(), Failure> {
-        quorate_coordinator::storage::create(config)
-            .map_err(|error| Failure::file(config, chain(&error)))
-    }
-
-    fn file(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        files::create(&self.root.join(name), bytes)
-    }
-
-    fn settings(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
-        files::create_private(&self.root.join(name), bytes)
-    }
-
-    fn directory(&self, path: &Path) -> Result<(), Failure> {
-        fs::create_dir_all(path).map_err(|error| Failure::file(path, error))
+    fn folder(&self, role: Role, id: &str) -> PathBuf {
+        self.root.join(folder_name(role, id))
     }
 }
 
-/// Signs the charter with every operator's key.
-fn sign(charter: Charter, operators: &[NoteSigner]) -> Signed<Charter> {
-    let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
-    Signed::new(charter, lines)
+/// Returns the folder of an identity, in the directory of a deployment that was founded on one machine.
+pub(crate) fn folder_name(role: Role, id: impl Display) -> String {
+    match role {
+        Role::Operator => format!("operators/{id}"),
+        Role::Coordinator | Role::Agent => format!("{role}-{id}"),
+        Role::Reader | Role::Alertmanager => role.to_string(),
+    }
+}
+
+fn create_folder(path: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(path).map_err(|error| Failure::file(path, error))
 }
 
 /// Creates an agent's journal with a new random instance id. `agent run` never creates one.

@@ -99,19 +99,6 @@ impl Guarded {
         })
     }
 
-    /// Adds a member that only runs actions.
-    pub(super) fn add_plain(&mut self, name: MemberId) {
-        self.members.push(Member {
-            name,
-            domain: None,
-            probe: String::new(),
-            command: Vec::new(),
-            pid_file: PathBuf::new(),
-            ban_list: None,
-            include: None,
-        });
-    }
-
     /// Returns whether its hosts only run actions.
     pub fn guards_nothing(&self) -> bool {
         self.adapter.as_str() == run::ADAPTER
@@ -211,7 +198,7 @@ impl WrittenCluster {
             table: self.options,
         };
         if cluster.guards_nothing() {
-            named.into_iter().for_each(|member| cluster.add_plain(member.name));
+            cluster.members.extend(named.into_iter().map(|member| Member::plain(member.name)));
             cluster.armed.get_or_insert(true);
             return Ok(cluster);
         }

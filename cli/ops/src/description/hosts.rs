@@ -12,7 +12,7 @@ use super::lines::Lines;
 use super::parse::{optional, request};
 use super::{Action, Guarded, Host};
 use crate::admission::MemberName;
-use crate::deployment::{Addresses, HostPort, PORT_DEFAULT, free_listener, parse_host};
+use crate::deployment::{Addresses, HostPort, Member, PORT_DEFAULT, free_listener, parse_host};
 use crate::failure::Failure;
 
 /// A host as it is written, with an `A` for each action.
@@ -222,7 +222,7 @@ impl Unplaced {
         let cluster = clusters.iter_mut().find(is_for_actions).ok_or_else(|| {
             format!("a host without a member joins the cluster {}; rename yours", run::HOSTS)
         })?;
-        cluster.add_plain(member.clone());
+        cluster.members.push(Member::plain(member.clone()));
         Ok(Some((cluster.name.clone(), member)))
     }
 }

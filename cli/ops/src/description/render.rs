@@ -16,8 +16,7 @@ use toml::{Table, Value};
 use super::lines::Lines;
 use super::{Action, DeploymentFile, Guarded, Host};
 use crate::deployment::config::{self, AgentAt, Coordinators};
-use crate::deployment::system::SETUP_FILE;
-use crate::deployment::{Addresses, Member};
+use crate::deployment::{Addresses, Member, SETUP_FILE};
 use crate::failure::Failure;
 
 /// The text of each file of a daemon, by its path in the daemon's folder.
@@ -53,20 +52,16 @@ pub struct Surroundings<'a> {
     pub program: Option<&'a str>,
 }
 
-fn address(own: &Addresses) -> CoordinatorAddress {
-    CoordinatorAddress { client: own.client(), peer: own.peer() }
-}
-
 impl DeploymentFile {
     /// Returns the addresses of all known coordinators. A removed one may still lead, and send the log.
     pub fn coordinator_addresses(&self, around: &Surroundings<'_>) -> Coordinators {
         let mut all = around.coordinators.clone();
         if self.trial.is_some() {
-            all.extend((1..).zip(self.coordinators().iter().map(address)));
+            all.extend(config::numbered(&self.coordinators()));
         }
         for host in &self.hosts {
             let id = host.coordinator_id.filter(|id| around.charter.node_ids().any(|it| it == *id));
-            all.extend(id.zip(host.coordinator.as_ref().map(address)));
+            all.extend(id.zip(host.coordinator.as_ref().map(Addresses::recorded)));
         }
         all.extend(around.charter.coordinator_addresses());
         all
@@ -98,8 +93,8 @@ impl DeploymentFile {
         let addresses = self.coordinators();
         let own = (1..).zip(&addresses).find(|(at, _)| *at == id).map(|(_, own)| own);
         let own = own.ok_or_else(|| self.lines.refuse(&["coordinators"], "there are too few"))?;
-        let all = (1..).zip(addresses.iter().map(address)).collect();
-        let settings = self.coordinator_settings(id, own, all, &Table::new())?;
+        let settings =
+            self.coordinator_settings(id, own, config::numbered(&addresses), &Table::new())?;
         Ok(Files::from([(COORDINATOR.to_owned(), format!("{HEADER}{settings}"))]))
     }
 
@@ -110,9 +105,8 @@ impl DeploymentFile {
         mut all: Coordinators,
         of_host: &Table,
     ) -> Result<Table, Failure> {
-        all.entry(id).or_insert_with(|| address(own));
-        let listen = [own.client_port, own.peer_port].map(|port| own.listen(port));
-        let mut settings = self.table(&config::coordinator_among(id, listen, &all, None, None))?;
+        all.entry(id).or_insert_with(|| own.recorded());
+        let mut settings = self.table(&config::coordinator(id, own, &all))?;
         merge(&mut settings, self.coordinator.clone());
         merge(&mut settings, of_host.clone());
         Ok(settings)
@@ -333,7 +327,7 @@ fn distribute(mut layer: Table, main: &mut Table, included: &mut Table) {
 }
 
 /// Merges tables key by key. Any other value, a list included, is replaced whole.
-fn merge(into: &mut Table, from: Table) {
+pub fn merge(into: &mut Table, from: Table) {
     for (key, value) in from {
         match (into.get_mut(&key), value) {
             (Some(Value::Table(old)), Value::Table(new)) => merge(old, new),

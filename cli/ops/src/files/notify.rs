@@ -1,6 +1,5 @@
 //! A coordinator's secrets for notifications: the webhook key and Alertmanager's token.
 
-use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::hex;
@@ -38,12 +37,4 @@ impl Secrets {
         }
         Ok(written)
     }
-}
-
-/// Gives a new secret the owner and mode of `model`, so that the daemon can read what root created.
-pub fn own_like(path: &Path, model: &Path) -> Result<(), Failure> {
-    let like = model.metadata().map_err(|error| Failure::file(model, error))?;
-    chown(path, Some(like.uid()), Some(like.gid()))
-        .and_then(|()| std::fs::set_permissions(path, like.permissions()))
-        .map_err(|error| Failure::file(path, error))
 }

@@ -13,7 +13,7 @@ use quorate_proto::names::last;
 
 use crate::admission::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
 use crate::background::{Daemon, check_free};
-use crate::deployment::{HostPort, config};
+use crate::deployment::{HostPort, config, folder_name};
 use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
 use crate::files::notify::Secrets;
@@ -48,14 +48,7 @@ pub(super) fn check_room(
 /// Creates the folder `state`, which appears whole or not at all.
 pub(super) fn found(file: &DeploymentFile, state: &Path) -> Result<(), Failure> {
     let new = file::with_suffix(state, ".unfinished");
-    // No daemon has run with the keys of an earlier attempt.
-    drop(fs::remove_dir_all(&new));
-    let founded = write(file.clone(), &new).and_then(|()| {
-        fs::rename(&new, state)
-            .and_then(|()| file::sync_directory(file::parent(state)))
-            .map_err(|why| Failure::file(state, why))
-    });
-    founded.inspect_err(|_| drop(fs::remove_dir_all(&new)))
+    files::create_directory(state, &new, |root| write(file.clone(), root))
 }
 
 /// Takes the steps of `up` and `apply` for every founder.
@@ -95,7 +88,8 @@ fn write(mut file: DeploymentFile, root: &Path) -> Result<(), Failure> {
         let (newcomer, request) = (&founder.newcomer, &founder.newcomer.line.request);
         let (mut grant, _) = Grant::certify(&issuer, request)?;
         grant.sign(request, first)?;
-        let (folder, settings) = founder.settings(&file, &around)?;
+        let (folder, settings) =
+            (folder_name(founder.role, &founder.name), founder.settings(&file, &around)?);
         newcomer.accept(
             &newcomer.verify(&grant.to_bytes(), &file.trust(None))?,
             &[(founder.role, settings)].into(),
@@ -106,9 +100,8 @@ fn write(mut file: DeploymentFile, root: &Path) -> Result<(), Failure> {
             Secrets::generate()?.write(&folder)?;
         }
     }
-    let contexts = voters.iter().map(|it| (it.name.to_string(), format!("operators/{}", it.name)));
-    let addresses = file.coordinator_addresses(&around);
-    let contexts = config::contexts_of(&Vec::from_iter(contexts), &addresses, None);
+    let names = Vec::from_iter(voters.iter().map(|it| it.name.to_string()));
+    let contexts = config::contexts(&names, &file.coordinator_addresses(&around), None);
     files::create(&root.join(CLIENT_CONFIG), contexts.as_bytes())?;
     files::create(&root.join("charter.leaf"), &charter.to_bytes())?;
     fs::remove_dir_all(root.join("new")).map_err(|why| Failure::file(root, why))
@@ -155,22 +148,16 @@ impl Founder {
         }
     }
 
-    /// Returns the name of its folder, and its files.
-    fn settings(
-        &self,
-        file: &DeploymentFile,
-        around: &Surroundings<'_>,
-    ) -> Result<(String, Files), Failure> {
-        let (role, name) = (self.role, self.name.as_str());
-        if role == Role::Operator {
-            let text = client_config(name, around.charter, around.coordinators);
-            return Ok((format!("operators/{name}"), [(CLIENT_CONFIG.to_owned(), text)].into()));
+    fn settings(&self, file: &DeploymentFile, around: &Surroundings<'_>) -> Result<Files, Failure> {
+        let name = self.name.as_str();
+        match (self.role, name.parse()) {
+            (Role::Operator, _) => {
+                let text = client_config(name, around.charter, around.coordinators);
+                Ok([(CLIENT_CONFIG.to_owned(), text)].into())
+            }
+            (Role::Coordinator, Ok(id)) => file.trial_coordinator_files(id),
+            _ => Ok(file.agent_files(file.host(name)?, around)?.0),
         }
-        let files = match name.parse() {
-            Ok(id) if role == Role::Coordinator => file.trial_coordinator_files(id)?,
-            _ => file.agent_files(file.host(name)?, around)?.0,
-        };
-        Ok((format!("{role}-{name}"), files))
     }
 }
 

@@ -1,5 +1,7 @@
 //! A member double-signs and is banned; the ban of a second one has to wait for the budget.
 
+use quorate_attest::charter::Limited;
+use quorate_attest::remediation::Class;
 use quorate_ops::failure::Failure;
 use quorate_proto::pb::v1::{Proposal, ProposalState};
 use serde_json::json;
@@ -65,11 +67,13 @@ impl Scenario<'_> {
                 next_allowed(&proposal).ok_or_else(|| format!("{proposal:?}"))
             })
             .await?;
-        let budget = self.cluster.deployment.policy.cluster;
+        let (charter, cluster) = (&self.cluster.charter, &self.cluster.deployment.cluster);
+        let budget = charter.budget(cluster, Limited::Class(Class::Cluster));
+        let budget = budget.ok_or_else(|| Failure::config("the demo's charter has no budget"))?;
         let text = format!(
             "The agents approve, but the budget allows {} such actions in a row, then one every {}.",
             budget.burst,
-            span(budget.period_ms)
+            span(budget.period.get())
         );
         self.report_proposal("proposal", &id, &text).await?;
         let text = format!("The ban must wait {}.", span(next.saturating_sub(now_ms())));
