@@ -17,12 +17,9 @@ use quorate_platform::identity::Role;
 use quorate_platform::proc::{self, Stat};
 use quorate_platform::wait::Wait;
 use quorate_platform::{file, pace};
-use quorate_proto::names::last;
-use quorate_proto::pb::v1::GetStatusRequest;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::failure::{Failure, LocalReason};
-use crate::session::Session;
 
 /// The time that a daemon gets to finish its work after SIGTERM.
 const STOPS_WITHIN: Duration = Duration::from_secs(60);
@@ -57,28 +54,6 @@ pub(crate) async fn lock(directory: &Path) -> Result<File, Failure> {
     }
 }
 
-/// Waits while `agent` runs and a decision that is not stuck awaits its report. A stop would end its action.
-pub(crate) async fn await_idle(
-    session: &Session,
-    agent: &str,
-    is_running: &dyn Fn() -> bool,
-    say: &dyn Fn(&str),
-) {
-    let mut has_said = false;
-    while is_running() {
-        let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
-        let Ok(status) = session.client.get_status(request).await else { return };
-        let actions = status.clusters.iter().filter_map(|it| it.action.as_ref());
-        if actions.filter(|it| !it.stuck).flat_map(|it| &it.awaited).all(|it| last(it) != agent) {
-            return;
-        }
-        if !std::mem::replace(&mut has_said, true) {
-            say(&format!("waiting until agent-{agent} has ended its action; see `quorate status`"));
-        }
-        tokio::time::sleep(POLL * 4).await;
-    }
-}
-
 /// Checks that a daemon could listen at `address`.
 ///
 /// # Errors
@@ -95,45 +70,50 @@ pub fn check_free(address: SocketAddr) -> Result<(), Failure> {
     })
 }
 
-/// A coordinator or an agent, with its log beside its folder.
+/// The folder of a coordinator or an agent, with its log beside it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Daemon {
+pub(crate) struct Folder {
     pub(crate) role: Role,
-    /// The absolute path of its configuration.
-    pub(crate) config: PathBuf,
+    /// Its absolute path.
+    pub(crate) path: PathBuf,
+    /// The directory in which an installed daemon has its store.
+    pub(crate) state_directory: Option<PathBuf>,
 }
 
-impl Daemon {
-    pub(crate) fn folder(&self) -> &Path {
-        file::parent(&self.config)
+impl Folder {
+    pub(crate) const fn new(role: Role, path: PathBuf) -> Self {
+        Self { role, path, state_directory: None }
     }
 
-    /// Returns the name of its folder.
+    pub(crate) fn config(&self) -> PathBuf {
+        self.path.join(format!("{}.toml", self.role))
+    }
+
     pub(crate) fn name(&self) -> String {
-        self.folder().file_name().unwrap_or_default().to_string_lossy().into_owned()
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    pub(crate) fn log(&self) -> PathBuf {
-        file::with_suffix(self.folder(), ".log")
+    fn log(&self) -> PathBuf {
+        file::with_suffix(&self.path, ".log")
     }
 
-    /// Starts it with this program.
+    /// Starts its daemon with this program.
     pub(crate) fn start(&self) -> Result<Started, Failure> {
         let log = self.log();
         let log_offset = log.metadata().map_or(0, |it| it.len());
         let started = std::env::current_exe().and_then(|program| {
             let mut command = Command::new(program);
-            command.args([self.role.as_str(), "run", "--config"]).arg(&self.config);
+            command.args([self.role.as_str(), "run", "--config"]).arg(self.config());
             spawn(command.arg("--output=json").env_remove("NOTIFY_SOCKET"), &log)
         });
         let child = started.map_err(|error| Failure::file(&log, error))?;
         Ok(Started { daemon: self.clone(), child, log_offset })
     }
 
-    /// Returns its process, also if its folder has been moved or deleted since the start.
+    /// Returns its daemon's process, also if the folder has been moved or deleted since the start.
     pub(crate) fn process(&self) -> Option<Pid> {
         let identity = |path: PathBuf| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
-        let own_files = proc::entries(self.folder().join("data")).chain([self.log()]);
+        let own_files = proc::entries(self.path.join("data")).chain([self.log()]);
         let own_files = Vec::from_iter(own_files.filter_map(identity));
         let mounts = |process: &Path| fs::read_link(process.join("ns/mnt")).ok();
         let own_mounts = mounts(Path::new("/proc/self"));
@@ -142,7 +122,7 @@ impl Daemon {
             let line = file::read(process.join("cmdline"), file::TEXT_BYTES_MAX).ok()?;
             let words = Vec::from_iter(line.split(|byte| *byte == 0));
             let [_, role, b"run", b"--config", config, ..] = words[..] else { return None };
-            let has_path = config == self.config.as_os_str().as_bytes()
+            let has_path = config == self.config().as_os_str().as_bytes()
                 && own_mounts.is_some()
                 && mounts(&process) == own_mounts;
             let mut open_files = proc::entries(process.join("fd")).filter_map(identity);
@@ -151,7 +131,7 @@ impl Daemon {
         })
     }
 
-    /// Stops it in order, and waits for its end. Returns whether it ran.
+    /// Stops its daemon in order, and waits for its end. Returns whether it ran.
     pub(crate) async fn stop(&self) -> Result<bool, Failure> {
         let Some(pid) = self.process() else { return Ok(false) };
         let (name, number) = (self.name(), pid.as_raw_nonzero());
@@ -179,7 +159,7 @@ impl Daemon {
 /// A daemon that this process has started. It goes on running when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Started {
-    pub(crate) daemon: Daemon,
+    pub(crate) daemon: Folder,
     child: Child,
     /// The size of its log before the start.
     log_offset: u64,

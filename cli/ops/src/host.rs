@@ -23,11 +23,10 @@ use quorate_node::state::arming;
 use quorate_platform::identity::Role;
 use serde::Serialize;
 
-pub(crate) use self::folder::Folder;
 use self::folder::State;
 pub(crate) use self::settings::Update;
 pub use self::turn::Service;
-use crate::background;
+use crate::background::{self, Folder};
 use crate::description::{self, DeploymentFile};
 use crate::failure::Failure;
 use crate::install::{Dir, Machine};
@@ -181,6 +180,12 @@ impl<'a> Host<'a> {
         Ok(report)
     }
 
+    /// Reports a change, and returns whether to make it.
+    fn change(&self, report: &mut Report, what: impl Into<String>) -> bool {
+        report.changes.push(what.into());
+        !self.options.dry_run
+    }
+
     /// Returns the roles that the file gives this host.
     fn roles(&self) -> impl Iterator<Item = Role> {
         let wanted = [self.own.coordinator.is_some(), self.own.member.is_some()];
@@ -212,8 +217,8 @@ impl<'a> Host<'a> {
                     Some(format!("the operators' `quorate apply`, which disarms {cluster}"));
             }
             Some(_) => {
-                report.changes.push(format!("{verb} the host"));
-                report.arming = (!self.options.dry_run).then(|| (folder.config(), armed));
+                let is_real = self.change(report, format!("{verb} the host"));
+                report.arming = is_real.then(|| (folder.config(), armed));
             }
         }
         Ok(())

@@ -21,7 +21,6 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::watch::HostMode;
 pub use quorate_platform::identity::Role;
-use serde::Serialize;
 
 pub use self::dir::Dir;
 use self::folder::Folder;
@@ -42,21 +41,18 @@ pub enum Run {
     Real,
 }
 
-/// One difference between the host and its settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, derive_more::Display)]
-#[display("{verb} {what}")]
-pub struct Change {
-    /// The action, such as `write`.
-    pub verb: &'static str,
-    /// Its file, user or unit.
-    pub what: String,
+impl Run {
+    /// Returns the run that `--dry-run` asks for.
+    pub const fn of(is_dry: bool) -> Self {
+        if is_dry { Self::Dry } else { Self::Real }
+    }
 }
 
 /// The result of one run.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// The differences. A second run finds none.
-    pub changes: Vec<Change>,
+    /// The differences, each as an order such as `write PATH`. A second run finds none.
+    pub changes: Vec<String>,
     /// Sentences for the person.
     pub notes: Vec<String>,
     /// Whether a running daemon needs a restart.
@@ -160,8 +156,8 @@ impl<'a> Work<'a> {
     }
 
     /// Records a change, and returns whether to make it.
-    fn change(&mut self, verb: &'static str, what: impl std::fmt::Display) -> bool {
-        let change = Change { verb, what: what.to_string() };
+    fn change(&mut self, verb: &str, what: impl std::fmt::Display) -> bool {
+        let change = format!("{verb} {what}");
         if !self.outcome.changes.contains(&change) {
             self.outcome.changes.push(change);
         }

@@ -11,25 +11,24 @@ mod actions;
 mod found;
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
-use quorate_node::Config;
 use quorate_platform::identity::Role;
 use quorate_platform::wait::Wait;
 use quorate_platform::{pace, proc};
-use quorate_proto::names::last;
 use quorate_proto::pb::v1::{AgentState, GetStatusRequest, MemberStatus};
 use serde::Serialize;
 
-use crate::background::{self, Daemon, POLL, Started};
+use crate::background::{self, Folder, POLL, Started};
+use crate::deployment::folder_name;
 use crate::description::DeploymentFile;
 use crate::door::process::Process;
 use crate::failure::{Failure, LocalReason};
-use crate::host::{self, Folder, Update};
+use crate::host::{self, Update};
 use crate::session::{CLIENT_CONFIG, LOCAL_FILE, LOCAL_STATE, Options, Session};
 use crate::{clock, files};
 
@@ -109,7 +108,7 @@ impl Local {
         if changes.founded {
             found::check_room(file, &state, &daemons)?;
             if options.dry_run {
-                let started = daemons.iter().filter(|_| !options.no_start).map(Daemon::name);
+                let started = daemons.iter().filter(|_| !options.no_start).map(Folder::name);
                 return Ok(Changes { started: started.collect(), ..changes });
             }
             found::found(file, &state)?;
@@ -131,17 +130,17 @@ impl Local {
         }
         let mut due = Vec::new();
         // A daemon reads its settings only at its start, so it stops before they change. Agents go first.
-        for (daemon, (folder, update)) in updates.iter().rev() {
+        for (daemon, update) in updates.iter().rev() {
             if update.changes_settings() {
                 changes.configured.insert(0, daemon.name());
                 due.push(*daemon);
                 if !options.dry_run {
                     stop(daemon, say).await?;
-                    update.apply(folder)?;
+                    update.apply(daemon)?;
                 }
             }
             if !options.dry_run {
-                update.commit(folder)?;
+                update.commit(daemon)?;
             }
         }
         for daemon in daemons_in(&state).iter().filter(|it| it.role == Role::Agent) {
@@ -153,7 +152,7 @@ impl Local {
             }
         }
         let is_due =
-            |it: &&Daemon| !options.no_start && (due.contains(it) || it.process().is_none());
+            |it: &&Folder| !options.no_start && (due.contains(it) || it.process().is_none());
         let due = Vec::from_iter(daemons.iter().filter(is_due));
         changes.started = due.iter().map(|it| it.name()).collect();
         if !options.dry_run && !options.no_start {
@@ -166,23 +165,22 @@ impl Local {
     fn update(
         &self,
         file: &DeploymentFile,
-        daemon: &Daemon,
+        daemon: &Folder,
         is_new: bool,
-    ) -> Result<Option<(Folder, Update)>, Failure> {
-        let path = daemon.folder().to_owned();
-        let folder = Folder { role: daemon.role, path, state_directory: None };
-        if folder.load().is_err() {
+    ) -> Result<Option<Update>, Failure> {
+        if daemon.load().is_err() {
             return Ok(None);
         }
-        let host = file.hosts.iter().find(|it| agent(&self.state(), &it.name) == *daemon);
-        let update = Update::of(&folder, |id, around| match host {
+        let host =
+            file.hosts.iter().find(|it| folder(&self.state(), Role::Agent, &it.name) == *daemon);
+        let update = Update::of(daemon, |id, around| match host {
             Some(host) => file.agent_files(host, around).map(|(files, _)| files),
             None => file.trial_coordinator_files(id.unwrap_or_default()),
         })?;
         if let Some(host) = host.filter(|_| is_new || update.changes_settings()) {
-            actions::check_settings(file, host, &daemon.config)?;
+            actions::check_settings(file, host, &daemon.config())?;
         }
-        Ok(Some((folder, update)))
+        Ok(Some(update))
     }
 
     /// Starts the daemons `due`, and waits until a decision can be made and carried out.
@@ -190,7 +188,7 @@ impl Local {
         &self,
         session: &Session,
         file: &DeploymentFile,
-        due: &[&Daemon],
+        due: &[&Folder],
     ) -> Result<(), Failure> {
         let began = clock::now()?;
         let mut started: Vec<Started> =
@@ -231,7 +229,8 @@ impl Local {
         }
         for host in file.hosts.iter().map(|host| &host.name) {
             // A coordinator takes an agent for live for some seconds after its end.
-            let is_new = started.iter().any(|one| one.daemon == agent(&self.state(), host));
+            let is_new =
+                started.iter().any(|one| one.daemon == folder(&self.state(), Role::Agent, host));
             let checks_in = |it: &MemberStatus| {
                 let heard = it.agent_heard.and_then(|time| LogTime::try_from(time).ok());
                 it.agent_state() == AgentState::Live && (!is_new || heard >= Some(began))
@@ -252,9 +251,9 @@ impl Local {
     pub async fn down(&self, say: &dyn Fn(&str)) -> Result<Vec<String>, Failure> {
         let mut daemons = daemons_in(&self.state());
         // The folders of `up --into`.
-        let of_host = host::ROLES.map(|role| daemon(role, &self.directory.join(role.as_str())));
-        let is_host = of_host.iter().any(|it| it.folder().exists());
-        daemons.extend(of_host.into_iter().filter(|it| it.config.is_file()));
+        let of_host = host::ROLES.map(|role| Folder::new(role, self.directory.join(role.as_str())));
+        let is_host = of_host.iter().any(|it| it.path.exists());
+        daemons.extend(of_host.into_iter().filter(|it| it.config().is_file()));
         // The file names daemons whose folders were deleted, but a mistake in it must not prevent a stop.
         match self.file() {
             Ok(file) => daemons.extend(self.daemons_of(&file)),
@@ -274,10 +273,10 @@ impl Local {
         Ok(stopped)
     }
 
-    fn daemons_of(&self, file: &DeploymentFile) -> Vec<Daemon> {
+    fn daemons_of(&self, file: &DeploymentFile) -> Vec<Folder> {
         let state = self.state();
-        let coordinator = |id| daemon(Role::Coordinator, &state.join(format!("coordinator-{id}")));
-        let agents = file.hosts.iter().map(|host| agent(&state, &host.name));
+        let coordinator = |id| folder(&state, Role::Coordinator, id);
+        let agents = file.hosts.iter().map(|host| folder(&state, Role::Agent, &host.name));
         (1..=file.coordinators().len()).map(coordinator).chain(agents).collect()
     }
 }
@@ -289,28 +288,19 @@ pub fn has_stopped_daemon() -> bool {
 }
 
 /// Stops `daemon` once it has no decision to carry out. Returns whether it ran.
-async fn stop(daemon: &Daemon, say: &dyn Fn(&str)) -> Result<bool, Failure> {
-    let folder =
-        Folder { role: daemon.role, path: daemon.folder().to_owned(), state_directory: None };
-    if daemon.role == Role::Agent
-        && let (Ok(session), Ok(config)) = (folder.session(), Config::load(&daemon.config))
-    {
-        let (name, is_running) = (last(config.name.as_str()), || daemon.process().is_some());
-        Box::pin(background::await_idle(&session, name, &is_running, say)).await;
+async fn stop(daemon: &Folder, say: &dyn Fn(&str)) -> Result<bool, Failure> {
+    if daemon.role == Role::Agent {
+        Box::pin(daemon.await_turn(say)).await?;
     }
     daemon.stop().await
 }
 
-fn daemon(role: Role, folder: &Path) -> Daemon {
-    Daemon { role, config: folder.join(format!("{role}.toml")) }
-}
-
-fn agent(state: &Path, host: &MemberId) -> Daemon {
-    daemon(Role::Agent, &state.join(format!("agent-{host}")))
+fn folder(state: &Path, role: Role, id: impl Display) -> Folder {
+    Folder::new(role, state.join(folder_name(role, id)))
 }
 
 /// Lists the daemons that have a configuration in `state`, the coordinators first.
-fn daemons_in(state: &Path) -> BTreeSet<Daemon> {
-    let roles = |folder: PathBuf| [Role::Coordinator, Role::Agent].map(|it| daemon(it, &folder));
-    proc::entries(state).flat_map(roles).filter(|daemon| daemon.config.is_file()).collect()
+fn daemons_in(state: &Path) -> BTreeSet<Folder> {
+    let roles = |folder: PathBuf| host::ROLES.map(|it| Folder::new(it, folder.clone()));
+    proc::entries(state).flat_map(roles).filter(|daemon| daemon.config().is_file()).collect()
 }

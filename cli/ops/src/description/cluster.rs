@@ -74,6 +74,8 @@ pub struct Guarded {
     pub(super) agent_port: Option<u16>,
     /// Whether keys are missing, so that an agent would get the defaults of another set-up.
     is_incomplete: bool,
+    /// Its system file and its playbooks, as it names them.
+    pub(crate) inputs: Vec<PathBuf>,
     pub(crate) options: ClusterOptions,
     pub(crate) named: Vec<NamedMember>,
     /// Its keys among [`KEYS`].
@@ -94,6 +96,7 @@ impl Guarded {
             line,
             agent_port: None,
             is_incomplete: false,
+            inputs: Vec::new(),
             named: Vec::new(),
             table: Table::new(),
         })
@@ -184,6 +187,7 @@ impl WrittenCluster {
         options.command = self.command;
         options.playbooks = self.playbooks.iter().map(|it| beside(it)).collect();
         options.flags = options::flags(&self.options);
+        let own_system = self.system.filter(|it| !SystemFile::is_shipped(it));
         let mut cluster = Guarded {
             name: id,
             adapter,
@@ -193,6 +197,7 @@ impl WrittenCluster {
             line: lines.of(&["cluster", name]),
             agent_port: self.agent_port,
             is_incomplete: self.incomplete,
+            inputs: self.playbooks.into_iter().chain(own_system.map(PathBuf::from)).collect(),
             options,
             named: Vec::new(),
             table: self.options,

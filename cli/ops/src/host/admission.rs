@@ -9,12 +9,10 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
-use quorate_attest::{redact, shell};
+use quorate_attest::shell;
 use quorate_coordinator::storage::letters::{Letter, Letters};
 use quorate_platform::file::{self, Replace};
 use quorate_platform::identity::Role;
-use quorate_systems::system_file::SystemFile;
-use toml::{Table, Value};
 
 use super::folder::State;
 use super::{Host, Report};
@@ -162,12 +160,12 @@ impl Host<'_> {
             report.changes.push(format!("create the store of the {}", folder.role));
         }
         let (saved, charter) = (self.directory.join(GRANT), &admission.charter.statement);
-        if file::read(&saved, GRANT_BYTES_MAX).ok().as_ref() != Some(&admission.bytes) {
-            report.changes.push(format!("take the grant of the charter {}", charter.id()));
-            if !self.options.dry_run {
-                file::replace(&saved, &admission.bytes, Replace::DURABLE)
-                    .map_err(|why| Failure::file(&saved, why))?;
-            }
+        let is_saved = file::read(&saved, GRANT_BYTES_MAX).is_ok_and(|it| it == admission.bytes);
+        if !is_saved
+            && self.change(report, format!("take the grant of the charter {}", charter.id()))
+        {
+            file::replace(&saved, &admission.bytes, Replace::DURABLE)
+                .map_err(|why| Failure::file(&saved, why))?;
         }
         if !self.options.dry_run {
             newcomer.accept(admission, &settings)?;
@@ -256,11 +254,12 @@ impl Host<'_> {
             request: newcomer.line.to_string(),
             operators: trust.operators.iter().map(|(key, _)| key.to_string()).collect(),
         };
-        if door.has(&settings) {
-            return Ok(());
+        if !door.has(&settings)
+            && self.change(report, format!("open the door at {}", settings.listen))
+        {
+            door.open(&settings).await?;
         }
-        report.changes.push(format!("open the door at {}", settings.listen));
-        if self.options.dry_run { Ok(()) } else { door.open(&settings).await }
+        Ok(())
     }
 
     fn unit_path(&self) -> PathBuf {
@@ -273,7 +272,11 @@ impl Host<'_> {
         let (source, path) = (&self.file.path, self.unit_path());
         let source = source.canonicalize().map_err(|why| Failure::file(source, why))?;
         // These files choose commands that run as root, and nobody would see the unit read them.
-        if let Some(open) = inputs(&source)?.iter().find(|it| !only_root_writes(it)) {
+        let named = self.file.clusters.iter().flat_map(|it| &it.inputs);
+        let named = named.map(|name| file::parent(&source).join(name));
+        if let Some(open) =
+            [source.clone()].into_iter().chain(named).find(|it| !only_root_writes(it))
+        {
             report.warnings.push(format!(
                 "other users than root can change {}, so no service completes this host: repeat this \
                  command after `quorate apply`, or keep the file in {}",
@@ -291,11 +294,8 @@ impl Host<'_> {
              Restart=on-failure\nRestartSec=10s\n\n[Install]\nWantedBy=multi-user.target\n",
             self.own.name
         );
-        if file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|old| old == text) {
-            return Ok(());
-        }
-        report.changes.push(format!("start {UNIT}"));
-        if self.options.dry_run {
+        let is_there = file::read_text(&path, file::TEXT_BYTES_MAX).is_ok_and(|old| old == text);
+        if is_there || !self.change(report, format!("start {UNIT}")) {
             return Ok(());
         }
         fs::create_dir_all(file::parent(&path))
@@ -309,30 +309,13 @@ impl Host<'_> {
     pub(super) fn remove_unit(&self, report: &mut Report) -> Result<(), Failure> {
         let path = self.unit_path();
         let Some(machine) = self.machine.as_ref().filter(|_| path.exists()) else { return Ok(()) };
-        report.changes.push(format!("remove {UNIT}"));
-        if self.options.dry_run {
+        if !self.change(report, format!("remove {UNIT}")) {
             return Ok(());
         }
         machine.systemctl(&["disable", UNIT])?;
         fs::remove_file(&path).map_err(|why| Failure::file(&path, why))?;
         machine.systemctl(&["daemon-reload"]).map(drop)
     }
-}
-
-/// Returns `source` with the system files and playbooks that a command which reads it there reads too.
-fn inputs(source: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let written = files::read_edited(source)?.parse::<Table>();
-    let written = written.map_err(|why| Failure::file(source, redact::parser_message(&why)))?;
-    let mut all = vec![source.to_owned()];
-    let clusters = written.get("cluster").and_then(Value::as_table);
-    for cluster in clusters.into_iter().flat_map(Table::values) {
-        let system = cluster.get("system").and_then(Value::as_str);
-        let system = system.filter(|it| !SystemFile::is_shipped(it));
-        let playbooks = cluster.get("playbooks").and_then(Value::as_array);
-        let names = playbooks.into_iter().flatten().filter_map(Value::as_str).chain(system);
-        all.extend(names.map(|name| file::parent(source).join(name)));
-    }
-    Ok(all)
 }
 
 /// Returns whether only root can change the file at the absolute `path`, or any step on the way to it.

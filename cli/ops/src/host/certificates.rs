@@ -2,9 +2,8 @@
 
 use rustix::process::{Signal, kill_process};
 
-use super::folder::Folder;
 use super::{Host, Report};
-use crate::background::Daemon;
+use crate::background::Folder;
 use crate::failure::{Failure, LocalReason};
 use crate::renewal::Renewal;
 use crate::tls;
@@ -36,11 +35,9 @@ impl Host<'_> {
         let must_reload = renewal.host(folder.role, &folder.config()).await?;
         report.changes.append(&mut renewal.changes);
         report.warnings.append(&mut renewal.warnings);
-        if must_reload && self.is_running(folder) {
-            report.changes.push(format!("reload the {}", folder.role));
-            if !self.options.dry_run {
-                self.reload(folder)?;
-            }
+        let reload = format!("reload the {}", folder.role);
+        if must_reload && folder.is_running() && self.change(report, reload) {
+            self.reload(folder)?;
         }
         renewal.has_reloaded(&folder.config())
     }
@@ -50,9 +47,8 @@ impl Host<'_> {
         if let Some(machine) = self.machine.as_ref().filter(|it| it.is_active(&unit)) {
             return machine.systemctl(&["reload", &unit]).map(drop);
         }
-        let process = Daemon { role, config: folder.config() }.process();
-        let sent =
-            process.ok_or(rustix::io::Errno::SRCH).and_then(|it| kill_process(it, Signal::HUP));
+        let process = folder.process().ok_or(rustix::io::Errno::SRCH);
+        let sent = process.and_then(|it| kill_process(it, Signal::HUP));
         sent.map_err(|why| {
             Failure::local(LocalReason::ServerFailed, format!("cannot reload the {role}: {why}"))
                 .help("run this command as the user who started it")

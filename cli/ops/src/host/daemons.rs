@@ -19,11 +19,11 @@ use quorate_platform::wait::Wait;
 use rustix::fs::{Mode, OFlags};
 use tokio::net::TcpStream;
 
-use super::folder::{Config, Folder, State};
+use super::folder::{Config, State};
 use super::settings::Update;
 use super::{Host, Report, Service};
 use crate::admission::is_in_use;
-use crate::background::{Daemon, POLL, last_error, own_program};
+use crate::background::{Folder, POLL, last_error, own_program};
 use crate::failure::Failure;
 use crate::files::notify::Secrets;
 use crate::install::{self, Run};
@@ -39,7 +39,7 @@ impl Host<'_> {
     ) -> Result<(), Failure> {
         let (role, is_real) = (folder.role, !self.options.dry_run);
         let update = Update::of(folder, |id, around| self.render(id, around, report))?;
-        let was_running = self.is_running(folder);
+        let was_running = folder.is_running();
         update.describe(folder, !is_real, report);
         let mut is_stale = marker(folder).exists() | self.add_secrets(folder, report)?;
         if is_real && update.changes_settings() {
@@ -47,10 +47,10 @@ impl Host<'_> {
         }
         is_stale |= update.changes_settings();
         if let Some(machine) = &self.machine {
-            let run = if is_real { Run::Real } else { Run::Dry };
+            let run = Run::of(self.options.dry_run);
             let install = |run| install::install(machine, role, &folder.path, run);
             let outcome = Service { machine, role, say: self.say }.install(run, install).await?;
-            report.changes.extend(outcome.changes.iter().map(ToString::to_string));
+            report.changes.extend(outcome.changes);
             report.warnings.extend(outcome.notes);
             if outcome.restart && is_real {
                 mark(folder)?;
@@ -72,8 +72,7 @@ impl Host<'_> {
                 report.warnings.extend(refusal.flatten().map(|it| it.message.clone()));
             }
             (false, true) => {
-                report.changes.push(format!("restart the {role}"));
-                if is_real {
+                if self.change(report, format!("restart the {role}")) {
                     Box::pin(self.restart_in_turn(folder, &update)).await?;
                 }
             }
@@ -82,10 +81,7 @@ impl Host<'_> {
                 started.or_else(|failure| self.check_settings(folder).and(Err(failure)))?;
             }
         }
-        if is_real && marker(folder).exists() {
-            fs::remove_file(marker(folder)).map_err(|why| Failure::file(&marker(folder), why))?;
-        }
-        Ok(())
+        if is_real && marker(folder).exists() { unmark(folder) } else { Ok(()) }
     }
 
     /// Gives a coordinator its own webhook key and token. Returns whether it lacked one.
@@ -95,8 +91,7 @@ impl Host<'_> {
         {
             return Ok(false);
         }
-        report.changes.push("create the keys for notifications".to_owned());
-        if !self.options.dry_run {
+        if self.change(report, "create the keys for notifications") {
             mark(folder)?;
             // The installation leaves root's files in a user's folder to root.
             for path in Secrets::generate()?.write(&folder.path)? {
@@ -122,7 +117,7 @@ impl Host<'_> {
         }
         update.undo(folder)?;
         if !was_marked {
-            fs::remove_file(marker(folder)).map_err(|why| Failure::file(&marker(folder), why))?;
+            unmark(folder)?;
         }
         Err(failure)
     }
@@ -139,7 +134,7 @@ impl Host<'_> {
     /// Stops a coordinator that neither the file nor the charter has any more. An agent stays, because
     /// its member's gate needs it.
     pub(super) async fn retire(&self, folder: &Folder, report: &mut Report) -> Result<(), Failure> {
-        if !self.is_running(folder) {
+        if !folder.is_running() {
             return Ok(());
         }
         let (Config::Coordinator(config), agent) = (folder.load()?, self.folder(Role::Agent))
@@ -159,17 +154,12 @@ impl Host<'_> {
             report.waiting_for = Some(why);
             return Ok(());
         }
-        report.changes.push("stop the coordinator".to_owned());
-        if !self.options.dry_run {
+        if self.change(report, "stop the coordinator") {
             Box::pin(folder.await_turn(self.say)).await?;
             self.stop_service(folder.role)?;
-            daemon(folder).stop().await?;
+            folder.stop().await?;
         }
         Ok(())
-    }
-
-    pub(super) fn is_running(&self, folder: &Folder) -> bool {
-        is_in_use(&folder.path) || daemon(folder).process().is_some()
     }
 
     /// Asks the daemon whether it would start. It runs as its own user, who must read its secrets.
@@ -193,25 +183,19 @@ impl Host<'_> {
 
     async fn start(&self, folder: &Folder, report: &mut Report) -> Result<(), Failure> {
         if let Some(machine) = &self.machine {
-            let changes = machine
-                .start(folder.role, if self.options.dry_run { Run::Dry } else { Run::Real })?;
-            report.changes.extend(changes.iter().map(ToString::to_string));
-        } else if !self.is_running(folder) {
-            report.changes.push(format!("start the {}", folder.role));
-            if !self.options.dry_run {
-                Box::pin(start_in_background(folder)).await?;
-            }
+            report.changes.extend(machine.start(folder.role, Run::of(self.options.dry_run))?);
+        } else if !folder.is_running() && self.change(report, format!("start the {}", folder.role))
+        {
+            Box::pin(start_in_background(folder)).await?;
         }
         Ok(())
     }
 
     async fn restart(&self, folder: &Folder) -> Result<(), Failure> {
         if let Some(machine) = &self.machine {
-            let unit = format!("quorate-{}", folder.role);
-            machine.systemctl(&["restart", &unit])?;
-            return Ok(());
+            return machine.systemctl(&["restart", &format!("quorate-{}", folder.role)]).map(drop);
         }
-        daemon(folder).stop().await?;
+        folder.stop().await?;
         Box::pin(start_in_background(folder)).await
     }
 
@@ -231,13 +215,13 @@ fn mark(folder: &Folder) -> Result<(), Failure> {
     file::replace(&path, b"", Replace::DURABLE).map_err(|why| Failure::file(&path, why))
 }
 
-fn daemon(folder: &Folder) -> Daemon {
-    Daemon { role: folder.role, config: folder.config() }
+fn unmark(folder: &Folder) -> Result<(), Failure> {
+    fs::remove_file(marker(folder)).map_err(|why| Failure::file(&marker(folder), why))
 }
 
 /// Starts the daemon with `ROLE.log` and `ROLE.pid` beside its folder, and waits until it listens.
 async fn start_in_background(folder: &Folder) -> Result<(), Failure> {
-    let (config, mut started) = (folder.load()?, daemon(folder).start()?);
+    let (config, mut started) = (folder.load()?, folder.start()?);
     let pid_file = file::with_suffix(&folder.path, ".pid");
     file::replace(&pid_file, format!("{}\n", started.pid()).as_bytes(), Replace::CACHE)
         .map_err(|why| Failure::file(&pid_file, why))?;

@@ -15,19 +15,13 @@ use quorate_platform::{file, key_file};
 use super::{Host, Report};
 use crate::admission::accept::{UNFINISHED, has_files};
 use crate::admission::{is_in_use, key_name};
+use crate::background::Folder;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::session::{Options, Session};
 use crate::{clock, files, tls};
 
 /// The time for one question to the coordinators.
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-
-pub(crate) struct Folder {
-    pub(crate) role: Role,
-    pub(crate) path: PathBuf,
-    /// The directory in which an installed daemon has its store.
-    pub(crate) state_directory: Option<PathBuf>,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
@@ -48,8 +42,8 @@ pub(crate) enum Config {
 }
 
 impl Folder {
-    pub(super) fn config(&self) -> PathBuf {
-        self.path.join(format!("{}.toml", self.role))
+    pub(crate) fn is_running(&self) -> bool {
+        is_in_use(&self.path) || self.process().is_some()
     }
 
     pub(super) fn key(&self) -> PathBuf {
@@ -250,8 +244,7 @@ impl Host<'_> {
             let paths = folder.state_directory.iter().chain([&folder.path]);
             for path in paths.filter(|it| has_files(it) || it.is_symlink()) {
                 let aside = file::with_suffix(path, &suffix);
-                report.changes.push(format!("move {} to {}", path.display(), aside.display()));
-                if !self.options.dry_run {
+                if self.change(report, format!("move {} to {}", path.display(), aside.display())) {
                     fs::rename(path, &aside).map_err(|why| {
                         Failure::file(path, why)
                             .help("move its files aside, and repeat this command")

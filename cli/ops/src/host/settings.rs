@@ -15,10 +15,11 @@ use quorate_platform::key_file;
 use serde::{Deserialize, Serialize};
 use toml::{Table, Value};
 
-use super::folder::{Config, Folder};
+use super::folder::Config;
 use super::{Host, ROLES, Report};
 use crate::admission::Admission;
 use crate::admission::accept::is_configuration;
+use crate::background::Folder;
 use crate::description::{Files, Surroundings};
 use crate::failure::Failure;
 use crate::install::Dir;

@@ -10,10 +10,11 @@ use quorate_attest::charter::Charter;
 use quorate_platform::pace;
 use quorate_platform::wait::Wait;
 use quorate_proto::names::last;
+use quorate_proto::pb::v1::GetStatusRequest;
 
-use super::folder::{Config, Folder};
+use super::folder::Config;
 use crate::admission::is_in_use;
-use crate::background::{POLL, await_idle};
+use crate::background::{Folder, POLL};
 use crate::clock;
 use crate::failure::{Failure, LocalReason};
 use crate::install::{Machine, Outcome, Role, Run};
@@ -70,20 +71,17 @@ impl Service<'_> {
     }
 
     async fn await_turn(&self) -> Result<(), Failure> {
-        let (role, path) = (self.role, self.machine.folder(self.role));
-        Box::pin(Folder { role, path, state_directory: None }.await_turn(self.say)).await
+        Box::pin(Folder::new(self.role, self.machine.folder(self.role)).await_turn(self.say)).await
     }
 }
 
 impl Folder {
-    pub(super) async fn await_turn(&self, say: &dyn Fn(&str)) -> Result<(), Failure> {
+    pub(crate) async fn await_turn(&self, say: &dyn Fn(&str)) -> Result<(), Failure> {
         // A daemon whose certificate nobody accepts has no part in anything.
         let Ok(session) = self.session() else { return Ok(()) };
         match self.load()? {
             Config::Agent(config) => {
-                let is_running = || is_in_use(&self.path);
-                let agent = last(config.name.as_str());
-                Box::pin(await_idle(&session, agent, &is_running, say)).await;
+                Box::pin(self.await_idle(&session, last(config.name.as_str()), say)).await;
                 Ok(())
             }
             Config::Coordinator(config) => {
@@ -93,6 +91,26 @@ impl Folder {
                 };
                 Box::pin(Self::await_quorum(&session, &charter, config.id, say)).await
             }
+        }
+    }
+
+    /// Waits while `agent` runs and a decision that is not stuck awaits its report. A stop would end its action.
+    async fn await_idle(&self, session: &Session, agent: &str, say: &dyn Fn(&str)) {
+        let mut has_said = false;
+        while self.is_running() {
+            let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
+            let Ok(status) = session.client.get_status(request).await else { return };
+            let actions = status.clusters.iter().filter_map(|it| it.action.as_ref());
+            if actions.filter(|it| !it.stuck).flat_map(|it| &it.awaited).all(|it| last(it) != agent)
+            {
+                return;
+            }
+            if !std::mem::replace(&mut has_said, true) {
+                say(&format!(
+                    "waiting until agent-{agent} has ended its action; see `quorate status`"
+                ));
+            }
+            tokio::time::sleep(POLL * 4).await;
         }
     }
 

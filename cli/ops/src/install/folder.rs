@@ -286,7 +286,7 @@ impl Folder {
             return Ok(());
         };
         let has_new_store = self.is_new && account.uid != 0
-            || work.outcome.changes.iter().any(|it| it.verb == "install");
+            || work.outcome.changes.iter().any(|it| it.starts_with("install "));
         for path in [&self.state, &self.path] {
             let Some(folder) = existing(Dir::open(path)).map_err(failed(path))? else { continue };
             let found = folder.metadata().map_err(failed(path))?;

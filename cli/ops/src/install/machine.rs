@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use quorate_member::unit_file::UnitFiles;
 use quorate_platform::file;
 
-use super::{Change, Role, Run, failed, rights};
+use super::{Role, Run, failed, rights};
 use crate::failure::{Failure, LocalReason};
 
 /// The administrator's folder of units.
@@ -54,17 +54,17 @@ impl Machine {
         self.path(if role == Role::Agent { "/var/lib/quorate-agent" } else { "/var/lib/quorate" })
     }
 
-    /// Enables and starts the daemon, as far as it is not.
-    pub fn start(&self, role: Role, run: Run) -> Result<Vec<Change>, Failure> {
+    /// Enables and starts the daemon, as far as it is not. Returns that change.
+    pub fn start(&self, role: Role, run: Run) -> Result<Option<String>, Failure> {
         let unit = unit(role);
         let link = format!("{UNITS}/multi-user.target.wants/{unit}");
         if !self.is_live() || Path::new(&link).exists() && self.is_active(&unit) {
-            return Ok(Vec::new());
+            return Ok(None);
         }
         if run == Run::Real {
             self.systemctl(&["enable", "--now", &unit])?;
         }
-        Ok(vec![Change { verb: "start", what: unit }])
+        Ok(Some(format!("start {unit}")))
     }
 
     /// Restarts the daemon, if it runs.

@@ -12,7 +12,7 @@ use quorate_platform::{file, key_file};
 use quorate_proto::names::last;
 
 use crate::admission::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
-use crate::background::{Daemon, check_free};
+use crate::background::{Folder, check_free};
 use crate::deployment::{HostPort, config, folder_name};
 use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
@@ -34,7 +34,7 @@ struct Founder {
 pub(super) fn check_room(
     file: &DeploymentFile,
     state: &Path,
-    daemons: &[Daemon],
+    daemons: &[Folder],
 ) -> Result<(), Failure> {
     if let Some(daemon) = daemons.iter().find(|daemon| daemon.process().is_some()) {
         let message = format!("{} still runs, but {} is gone", daemon.name(), state.display());
@@ -162,7 +162,7 @@ impl Founder {
 }
 
 /// Checks the ports of the coordinators that do not run. `daemons` begins with all coordinators.
-pub(super) fn check_ports(file: &DeploymentFile, daemons: &[Daemon]) -> Result<(), Failure> {
+pub(super) fn check_ports(file: &DeploymentFile, daemons: &[Folder]) -> Result<(), Failure> {
     for (one, _) in file.coordinators().iter().zip(daemons).filter(|(_, it)| it.process().is_none())
     {
         check_free(one.listen(one.client_port))?;

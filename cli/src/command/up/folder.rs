@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_ops::host::Service;
-use quorate_ops::install::{self, Change, Machine, Role, Run};
+use quorate_ops::install::{self, Machine, Role, Run};
 use serde::Serialize;
 
 use crate::env::{Env, runtime};
@@ -43,14 +43,14 @@ pub(super) fn run(
     env: &Env,
 ) -> CommandResult {
     let (machine, unit) = (Machine::from_env(), format!("quorate-{role}"));
-    let run = if dry_run { Run::Dry } else { Run::Real };
+    let run = Run::of(dry_run);
     let (runtime, say) = (runtime()?, |words: &str| env.printer.explain(words));
     let service = Service { machine: &machine, role, say: &say };
     let install = |run| install::install(&machine, role, folder, run);
     let mut outcome = runtime.block_on(service.install(run, install))?;
     let was_active = service.is_active();
     if outcome.restart && was_active {
-        outcome.changes.push(Change { verb: "restart", what: format!("{unit}.service") });
+        outcome.changes.push(format!("restart {unit}.service"));
         if !dry_run {
             runtime.block_on(service.restart())?;
         }
@@ -62,7 +62,7 @@ pub(super) fn run(
     env.succeed(&FolderView {
         changed: !outcome.changes.is_empty(),
         dry_run,
-        changes: outcome.changes.iter().map(ToString::to_string).collect(),
+        changes: outcome.changes,
         warnings: outcome.notes,
         next_steps: Vec::from_iter(start),
     })
