@@ -87,7 +87,7 @@ pub(crate) struct GateArgs {
     command: Vec<OsString>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Answer {
     start: &'static str,
@@ -192,9 +192,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     for warning in &allowed.warnings {
         env.printer.say(format!("gate: {warning}"));
     }
-    config.prepare_start(&launch).map_err(|why| {
-        closed("unfinished", &why).with("cluster", &config.cluster).with("member", &config.member)
-    })?;
+    config.prepare_start(&launch).map_err(|why| of_member(closed("unfinished", &why), &config))?;
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
@@ -214,9 +212,7 @@ fn command_of(
         return Ok(Launch::new(&args.command, std::env::vars_os(), None));
     };
     let own = own_command(&args.config, unit, std::env::vars_os()).map(systems::as_gated);
-    own.map_err(|why| {
-        closed("unit", &why).with("cluster", &config.cluster).with("member", &config.member)
-    })
+    own.map_err(|why| of_member(closed("unit", &why), config))
 }
 
 fn unit_command(config: &Config) -> Option<Launch> {
@@ -235,8 +231,7 @@ fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> Comm
         return Err(Failure::file(program.as_ref(), launch.exec()));
     }
     let warnings = vec!["this host is only watched, so nothing was checked".to_owned()];
-    let (head_as_of, identity, ids) = (None, None, None);
-    env.succeed(&Answer { start: "ordinary", head_as_of, identity, ids, warnings })
+    env.succeed(&Answer { start: "ordinary", warnings, ..Answer::default() })
 }
 
 /// Refuses a start on another data directory than the one that the gate judges. It comes first, so
@@ -254,10 +249,7 @@ fn check_directory(config: &Config, launch: &Launch) -> Result<(), Failure> {
          command, and its last ExecStart= counts"
     };
     let other = LaunchError::OtherDirectory { used, own: own.clone() };
-    Err(closed("directory", &chain(&other))
-        .with("cluster", &config.cluster)
-        .with("member", &config.member)
-        .help(help))
+    Err(of_member(closed("directory", &chain(&other)), config).help(help))
 }
 
 /// Returns the refusal of an ordinary start that has a single-node `setting`.
@@ -275,14 +267,15 @@ fn refused_by_file(refused: StartRefused, config: &Config) -> Failure {
         StartRefused::WouldBootstrap(why) => {
             failure(&Refusal::WouldBootstrap { member, why }, config).help(rejoin(config))
         }
-        StartRefused::Unfinished(why) => {
-            closed("unfinished", &why).with("cluster", &config.cluster).with("member", member)
-        }
+        StartRefused::Unfinished(why) => of_member(closed("unfinished", &why), config),
     }
 }
 
 fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
-    let failure = Failure::known(ErrorCode::StartAloneRefused, words).with("why", why);
+    of_member(Failure::known(ErrorCode::StartAloneRefused, words).with("why", why), config)
+}
+
+fn of_member(failure: Failure, config: &Config) -> Failure {
     failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
@@ -361,12 +354,15 @@ fn answer(allowed: &Allowed) -> Answer {
     }
 }
 
+/// Returns the command that proposes `kind` for this member.
+fn proposal(kind: &str, config: &Config) -> shell::Command {
+    let member = format_args!("member:{}", config.member);
+    shell::quorate("proposal create").argument(kind).argument(member)
+}
+
 fn rejoin(config: &Config) -> String {
-    shell::quorate("proposal create rejoin")
-        .argument(format_args!("member:{}", config.member))
-        .option("--cluster", &config.cluster)
-        .option("--reason", "back again")
-        .into()
+    let command = proposal("rejoin", config).option("--cluster", &config.cluster);
+    command.option("--reason", "back again").into()
 }
 
 /// Returns the steps that bring a dead member, or one on an old disk, back.
@@ -374,8 +370,7 @@ fn way_back(config: &Config) -> String {
     let member = &config.member;
     let back: String = match &config.gate.directory {
         Some(_) if systems::declarations(&config.adapter).any(|it| it.rejoins) => rejoin(config),
-        Some(_) | None => shell::quorate("proposal create readmit")
-            .argument(format_args!("member:{member}"))
+        Some(_) | None => proposal("readmit", config)
             .option("--param", format_args!("member={member}"))
             .option("--param", "host=HOST")
             .option("--param", "directory=EMPTY_DIRECTORY")
@@ -389,10 +384,7 @@ fn way_back(config: &Config) -> String {
 }
 
 fn unisolate(config: &Config) -> String {
-    shell::quorate("proposal create unisolate-member")
-        .argument(format_args!("member:{}", config.member))
-        .option("--reason", "…")
-        .into()
+    proposal("unisolate-member", config).option("--reason", "…").into()
 }
 
 /// Returns the refusal of a member that a decision has isolated.
@@ -427,10 +419,7 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         let next = failure.help.take().map(|help| format!("{help}\n"));
         failure = failure.with("mark", mark.display()).help(next.unwrap_or_default() + &advice);
     }
-    if matches!(refusal, Refusal::Data(_)) {
-        return failure;
-    }
-    failure.with("cluster", &config.cluster).with("member", &config.member)
+    of_member(failure, config)
 }
 
 fn closed(why: &str, words: &str) -> Failure {
@@ -527,7 +516,9 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         ),
         Refusal::Unlisted { .. } => closed("unlisted", &words).help(NEW_KEY),
         Refusal::Unsettled { .. } => closed("unsettled", &words).help(SETTLE),
-        Refusal::Data(wrong) => data::failure(wrong, config),
+        Refusal::Data(wrong) => {
+closed(&wrong.class.to_string(), &wrong.to_string()).help(data::next_step(wrong, config))
+}
         Refusal::Loss { why, .. } => closed("loss", &words).help(why.next_step()),
         Refusal::Alarm { .. } => closed("alarm", &words).help(
             "investigate which coordinators signed both heads, then enrol a new journal for \

@@ -1,22 +1,12 @@
-//! The words and the next steps of a gate that refuses its member's data.
+//! The next steps of a gate that refuses its member's data.
 
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, WrongData};
-use quorate_ops::failure::Failure;
 use quorate_systems as systems;
 
-use super::closed;
-
 const MANUAL: &str = "docs/how-to/recover-from-wrong-data.md";
-
-pub(super) fn failure(wrong: &WrongData, config: &Config) -> Failure {
-    closed(&wrong.class.to_string(), &wrong.to_string())
-        .with("cluster", &config.cluster)
-        .with("member", &config.member)
-        .help(next_step(wrong, config))
-}
 
 fn rejoin(config: &Config) -> shell::Command {
     shell::quorate("rejoin").argument(&config.member).option("--cluster", &config.cluster)
