@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use quorate_attest::id::{MemberId, NetworkName};
 use quorate_ops::deployment::{
-    Deployment, Member, PORT_DEFAULT, RecoveryTime, SETUP_FILE, Written, addresses, check_network,
+    Deployment, Member, PORT_DEFAULT, RecoveryTime, SETUP_FILE, addresses, check_network,
     faults_default, hosts_in_common, hosts_in_order, parse_host, warning_lines, write,
 };
 use quorate_ops::description::FILE;
@@ -200,30 +200,30 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
     }
     let sketch = || file::sketch(&args, &deployment, Some(&args.dir));
     let changed = !sketch().is_ok_and(|it| it.is_like(&args.dir.join(FILE)));
-    let written = if changed {
-        let (written, sketch) = (write(&deployment, &args.dir)?, sketch()?);
+    let charter = if changed {
+        let (charter, sketch) = (write(&deployment, &args.dir)?, sketch()?);
         // Operators get only their own folders, while the directory with all keys stays offline.
         let own = deployment.operators.iter().map(|name| args.dir.join("operators").join(name));
         for folder in own.chain([args.dir.clone()]) {
             file::copy_system(&args, &folder)?;
             files::create(&folder.join(FILE), sketch.text().as_bytes())?;
         }
-        written
+        charter
     } else {
-        Written::of(&files::read_charter(&args.dir.join("charter.leaf"))?, &deployment.cluster)
+        files::read_charter(&args.dir.join("charter.leaf"))?
     };
-    let mut warnings = warning_lines(&written.warnings);
+    let mut warnings = warning_lines(&charter.warnings());
     warnings.extend(input::warnings(&args.common));
     warnings.extend(args.guarded.options().warnings(&deployment.members));
     let is_complete = deployment.members.iter().all(|member| member.include.is_some())
         && systems::declaration(deployment.adapter.as_str()).is_some();
     let view = InitView {
         changed,
-        origin: written.origin.to_string(),
-        charter: written.charter.to_string(),
+        origin: charter.origin.to_string(),
+        charter: charter.id().to_string(),
         coordinators: deployment.coordinators.len(),
         faults: deployment.faults,
-        threshold: written.threshold,
+        threshold: charter.threshold,
         operators: deployment.operators.clone(),
         agents: deployment.members.iter().map(|member| member.name.to_string()).collect(),
         endpoints: deployment
@@ -234,7 +234,8 @@ fn guard(mut args: Guarding, env: &Env) -> CommandResult {
             .collect(),
         playbooks: deployment.playbooks.iter().map(|pinned| pinned.file.clone()).collect(),
         shared_hosts: deployment.shared_hosts.iter().map(|(id, it)| format!("{id}={it}")).collect(),
-        recovery: (is_complete && !args.common.watch).then_some(written.recovery),
+        recovery: (is_complete && !args.common.watch)
+            .then(|| RecoveryTime::of(&charter, &deployment.cluster)),
         warnings,
         next_steps: next_steps(&args, &deployment),
         directory: args.dir,

@@ -197,7 +197,7 @@ pub struct RecoveryTime {
 
 impl RecoveryTime {
     /// Computes the waits of `cluster`.
-    pub(super) fn of(charter: &Charter, cluster: &ClusterId) -> Self {
+    pub fn of(charter: &Charter, cluster: &ClusterId) -> Self {
         let attested_wait_ms = charter.recovery_wait(cluster).get();
         let start_wait_ms = charter.outdated(cluster).get() + 2 * charter.skew.get();
         let decision_wait_ms = attested_wait_ms.saturating_sub(start_wait_ms);

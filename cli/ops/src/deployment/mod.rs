@@ -34,7 +34,7 @@ pub use cluster::{ClusterOptions, NamedMember, check_cluster, distinct};
 pub use config::{agent_addresses, free_listener, member_endpoint};
 pub use warnings::warning_lines;
 pub(crate) use write::folder_name;
-pub use write::{Written, enrol, write};
+pub use write::{enrol, write};
 
 use crate::failure::Failure;
 

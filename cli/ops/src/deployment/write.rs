@@ -3,13 +3,12 @@
 //! Everything is written to a temporary directory, validated and then renamed, so an incomplete
 //! deployment never appears under the final name.
 
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::{fs, slice};
 
-use quorate_attest::charter::{Charter, CharterWarning};
-use quorate_attest::id::{CharterId, ClusterId, JournalInstance, KeyName, Origin};
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, JournalInstance, KeyName, Origin};
 use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::number::Incarnation;
 use quorate_attest::signed::Signed;
@@ -23,44 +22,16 @@ use quorate_platform::key_file;
 
 use super::charter::{Keys, first};
 use super::verify::verify;
-use super::{Deployment, Member, RecoveryTime, SETUP_FILE, config};
+use super::{Deployment, Member, SETUP_FILE, config};
 use crate::failure::{Failure, chain};
 use crate::join::key_name;
 use crate::{amendment, files, tls};
 
-/// A summary of the written deployment.
-#[derive(Debug)]
-pub struct Written {
-    /// The name of the log.
-    pub origin: Origin,
-    /// The charter's digest, which operators compare.
-    pub charter: CharterId,
-    /// The number of cosignatures that a certificate needs.
-    pub threshold: u32,
-    /// The classes of action that the loss of one operator or member would block.
-    pub warnings: BTreeSet<CharterWarning>,
-    /// The waits that the charter imposes on the recovery of a dead cluster.
-    pub recovery: RecoveryTime,
-}
-
-impl Written {
-    /// Summarises the first `charter` of a deployment that guards `cluster`.
-    pub fn of(charter: &Charter, cluster: &ClusterId) -> Self {
-        Self {
-            origin: charter.origin.clone(),
-            charter: charter.id(),
-            threshold: charter.threshold,
-            warnings: charter.warnings(),
-            recovery: RecoveryTime::of(charter, cluster),
-        }
-    }
-}
-
-/// Writes `deployment` to `directory`, which must not exist.
+/// Writes `deployment` to `directory`, which must not exist. Returns its charter.
 ///
 /// # Errors
 /// The directory exists, a file cannot be written, or the charter or a configuration is invalid.
-pub fn write(deployment: &Deployment, directory: &Path) -> Result<Written, Failure> {
+pub fn write(deployment: &Deployment, directory: &Path) -> Result<Charter, Failure> {
     if directory.exists() {
         return Err(Failure::exists(directory, "already exists and is left unchanged")
             .help("choose another directory"));
@@ -73,8 +44,8 @@ pub fn write(deployment: &Deployment, directory: &Path) -> Result<Written, Failu
     let new_parents: Vec<&Path> =
         unfinished.ancestors().skip(1).take_while(|it| !it.exists()).collect();
     let written = files::create_directory(directory, &unfinished, |root| {
-        let written = Writer { deployment, root }.run()?;
-        verify(deployment, root).map(|()| written)
+        let charter = Writer { deployment, root }.run()?;
+        verify(deployment, root).map(|()| charter)
     });
     written.inspect_err(|_| drop(new_parents.into_iter().try_for_each(fs::remove_dir)))
 }
@@ -85,7 +56,7 @@ struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    fn run(&self) -> Result<Written, Failure> {
+    fn run(&self) -> Result<Charter, Failure> {
         let Deployment { network, cluster, operators, coordinators, .. } = self.deployment;
         let (root, charter) = (self.root, self.charter()?);
         let (leaf, authority) = (charter.to_bytes(), tls::create_authority(root, network)?);
@@ -116,7 +87,7 @@ impl Writer<'_> {
             self.agent(member, &folder)?;
         }
         self.member_certificates()?;
-        Ok(Written::of(&charter.statement, cluster))
+        Ok(charter.statement)
     }
 
     /// Generates every signing key, and returns the charter with every operator's signature.
