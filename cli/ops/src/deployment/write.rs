@@ -23,8 +23,8 @@ use quorate_platform::key_file;
 use super::charter::{Keys, first};
 use super::verify::verify;
 use super::{Deployment, Member, SETUP_FILE, config};
+use crate::admission::key_name;
 use crate::failure::{Failure, chain};
-use crate::join::key_name;
 use crate::{amendment, files, tls};
 
 /// Writes `deployment` to `directory`, which must not exist. Returns its charter.

@@ -13,7 +13,6 @@ use quorate_proto::names::last;
 use quorate_proto::pb::v1::GetStatusRequest;
 
 use super::folder::Config;
-use crate::admission::is_in_use;
 use crate::background::{Folder, POLL};
 use crate::clock;
 use crate::failure::{Failure, LocalReason};
