@@ -1,9 +1,11 @@
 //! The voted text of `run`: an action that each host maps to its own commands (rules version 5).
 //!
-//! * No command travels. The text has only the action's name and values, which stay text.
+//! * No command travels. The text has only the action's name and values, which stay text. With a command in it,
+//!   whoever wins one vote could run anything on every host.
 //! * Every valid text has one spelling, and no parameter that voters could overlook (*authority*).
-//! * The text says how many of its hosts must be ready, and in which order they act. The state machine
-//!   and each agent read that here, so they cannot disagree.
+//! * The text says how many of its hosts must be ready, and in which order they act. The state machine and each
+//!   agent read that here, so they cannot disagree.
+//! * A passing check lapses, because it describes a host as it was, and a vote of people can take much longer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -145,6 +147,8 @@ impl Run {
             ends_halt: lines(END_HALT).next().is_some(),
         };
 
+        // The reading above is lenient, and voters see only what it has read. Writing that again and comparing
+        // refuses every other spelling, and every line that they would sign unseen.
         let own: BTreeSet<&Param> = params.iter().filter(|it| !is_general(it)).collect();
         let written = run.params()?;
         if own == BTreeSet::from_iter(&written) { Ok(run) } else { Err(RunInvalid::Params) }
@@ -186,6 +190,7 @@ impl Run {
 
     /// Returns whether the final `reports` show a success: enough hosts succeeded, and none that began failed.
     pub fn has_succeeded<'a>(&self, reports: impl Iterator<Item = &'a Report>) -> bool {
+        // A host that has declined has changed nothing, so it fails the run only if too few others are left.
         let begun: Vec<_> = reports.filter(|report| !report.is_untouched()).collect();
         begun.len() >= self.ready && begun.iter().all(|report| report.is_success())
     }

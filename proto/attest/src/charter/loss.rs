@@ -3,6 +3,9 @@
 //! From rules version 5, only operators accept a loss, and only in the voted text. The one exception
 //! is the line `rule <cluster> failover-loss <loss>`: with asynchronous replication, the last writes of
 //! a lost primary are never known, so without it no such cluster could fail over unattended.
+//!
+//! An agent can measure a loss, but cannot know what the data is worth. The accepted amount is in the text so that
+//! every signature covers it: a loss that has grown beyond it since the vote needs another vote.
 
 use super::Charter;
 use crate::id::ClusterId;
@@ -36,6 +39,7 @@ impl Charter {
         if is_stated {
             AcceptedLoss::of(proposal)
         } else if !self.is_v5() || mutant::is("automation-accepts-a-loss") {
+            // Under the older rules a text without the parameter set no limit, and it keeps that meaning.
             AcceptedLoss::UpTo(Loss::UNKNOWN)
         } else if self.is_automatic_failover(proposal) {
             AcceptedLoss::UpTo(self.failover_loss(&proposal.cluster))

@@ -102,6 +102,7 @@ impl Trouble {
 
     /// Returns the fixed command that runs the cure on the member's host, if that host has one.
     pub fn cure_on_host(&self) -> Option<shell::Command> {
+        // The cause's name comes from another host, and becomes part of a command that an operator runs.
         let is_plain = |it: u8| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-';
         let fixed = shell::quorate("agent cure").argument(&self.cause);
         let has_command = self.command.is_some() || self.signed_command == Some(fixed.to_string());

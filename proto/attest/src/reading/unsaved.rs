@@ -20,6 +20,7 @@ pub(super) fn of_stop(all: &ClusterReadings, member: &MemberId, kept: &Reading) 
         let follows = own.participating == Some(true) && leads(note, &own);
         if follows { Loss::NONE } else { own.ahead_of(&note.reading) }
     });
+    // One surviving copy is enough, so the best of the other members and the own disk counts.
     let losses = beyond_copies.chain([own.ahead_of(kept)]);
     losses.min_by_key(|loss| (loss.has_unknown, loss.known)).unwrap_or(Loss::NONE)
 }
@@ -39,6 +40,7 @@ pub(super) fn of_start(
         Some(Role::Writer) if stops_first => own.or(of_followers(all, member, kept)),
         Some(Role::Writer) => of_followers(all, member, kept),
         Some(Role::Follower) if stops_first => of_stop(all, member, kept),
+        // A follower fetches from its writer whatever its disk lacks.
         Some(Role::Follower) => Loss::NONE,
         // It does not fetch again what it has lost.
         Some(Role::NotApplicable) | None => own,

@@ -1,10 +1,20 @@
 //! The one question before a member starts, stops or gets other data: [`loss`] (*last-copy*).
 //!
-//! Executors, preflights, voters and gates gather their own readings, and share this function. A loss is
-//! counted up to the remembered marks, with the extent of the rest.
+//! * Every such change is weighed, and not a list of dangerous kinds, because a list misses the ones that look
+//!   harmless. A Redis primary that restarts without its data empties its replicas.
+//! * Executors, preflights, voters and gates share this function, so they mean the same by a loss. Each gathers its
+//!   own readings, so that one wrong input does not pass them all.
+//! * A loss is counted up to the remembered marks, and not only from the present readings. An emptied disk no
+//!   longer shows what it held, and would seem to have nothing to lose.
+//! * The part that cannot be counted is stated as unknown, with its extent. As zero it would need nobody's
+//!   approval.
+//! * Positions of unrelated histories are not compared, because a higher number there holds none of this cluster's
+//!   writes.
 //!
-//! The rules are those of the signed loss in `tests/model/src/data`. Data beyond a known fork still has
-//! a history in common with the cluster's, so it is counted from that fork and is not called unrelated.
+//! This module only measures. `Charter::accepted_loss` says how much a proposal may lose.
+//!
+//! The rules are those of the signed loss in `tests/model/src/data`. Data beyond a known fork still has a history
+//! in common with the cluster's, so it is counted from that fork and is not called unrelated.
 
 use super::damage::Damage;
 use super::data::{DiskClass, RUN_HISTORY};
@@ -182,6 +192,7 @@ fn rewind(all: &ClusterReadings, member: &MemberId, kept: &Reading) -> Weighed {
     if role == Some(Role::Writer) && copies > Some(1) || mutant::is("rewind-loses-nothing") {
         return Weighed::new(Loss::NONE, None);
     }
+    // A former writer may have taken writes after it was last read. Only a reading of its disk rules that out.
     let has_moved_on = role != Some(Role::Follower) && own.source != Source::Disk;
     let unread = if has_moved_on { Loss::UNKNOWN } else { Loss::NONE };
     Weighed::new(all.without_gap(&own.reading).ahead_of(kept).or(unread), None)
@@ -211,6 +222,7 @@ fn rejoin(all: &ClusterReadings, member: &MemberId) -> Weighed {
     let mut counted = all.clone();
     counted.insert(member, note);
     counted.drop_outdated();
+    // A member whose lag can be measured holds nothing that the cluster lacks.
     let has_more = is_apart || counted.of(member).is_some() && counted.lag(member).is_none();
     if !has_more || mutant::is("rejoin-hides-loss") {
         none
@@ -241,6 +253,7 @@ pub fn by_damage(all: &ClusterReadings, kept: &Reading) -> Loss {
     // A writer that waits for copies has acknowledged nothing that fewer members held.
     let notes = all.iter().filter_map(|(_, note)| note);
     let writers = notes.filter(|note| note.reading.role == Some(Role::Writer));
+    // A writer that does not tell is taken to wait for no other copy, so that its loss is counted.
     let copies = writers.map(|note| note.reading.copies.unwrap_or(1)).min().unwrap_or(1);
     let are_few = u32::try_from(damaged.iter().count()).is_ok_and(|count| count < copies);
     if are_few { Loss::NONE } else { below_marks(&damaged, kept) }

@@ -3,6 +3,13 @@
 //! Every verifier counts a vote through [`Electorate::tally`] or [`Electorate::roll_call`], which share
 //! one implementation. The charter selects how: [`two_ways`] for one team, [`parties`] for several
 //! organisations, and [`pooled`] for amendments and for the decisions in old logs.
+//!
+//! * The count is a function of the charter, the proposal, the members that are out and the votes. If two verifiers
+//!   counted differently, the state machine could write a decision that the cosigners refuse.
+//! * Agents have a voice only on an action whose ground they can measure. On any other, their approval would say
+//!   nothing.
+//! * A failure domain is one voice, because its observers may share a partition or a fault.
+//! * A key that has signed two different votes counts as a rejection, because nobody can tell which one was meant.
 
 mod parties;
 mod pooled;
@@ -93,6 +100,7 @@ impl Electorate {
         let policy = charter.policy(cluster, class)?;
         let mut observers: BTreeMap<Voice, BTreeSet<KeyName>> = BTreeMap::new();
         let mut targeted = observers.clone();
+        // Without observers, the operators are the only voters. That is how `run` is left to people.
         let agents_vote =
             is_measured || kind == Kind::Run && crate::mutant::is("agents-approve-a-run");
         let lines = charter.observers(cluster).filter(|_| agents_vote);
@@ -122,6 +130,8 @@ impl Electorate {
                 electorate.observers.entry(voice).or_insert(names);
             }
         }
+        // These keys may only vote. Kept apart from `operators`, they never meet a policy's demand for operators
+        // with full rights.
         for name in operators.filter(|name| !electorate.operators.contains(*name)) {
             let voice = Voice::Operator(name.clone());
             electorate.observers.insert(voice, BTreeSet::from([name.clone()]));

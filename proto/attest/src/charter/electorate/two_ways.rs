@@ -9,6 +9,8 @@
 //!
 //! Both ways also need the policy's operators with full rights, which [`Charter::policy_of`] raises to a
 //! majority for a loss or an irreversible decision. Half of the operators' keys end a proposal by rejecting it.
+//!
+//! The ways mix only in the class `local`, where a person may stand in for a lost agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,6 +59,7 @@ impl Electorate {
         let is_measured = measuring.approving >= self.need;
         let needs_agents = self.voices > 0 && mutant::is("operators-need-observers");
         let is_wanted = people.approving >= majority && !needs_agents;
+        // This also ends a proposal that the agents could still win, or automation would outvote the people.
         let is_rejected = keys.saturating_sub(people.possible()) * 2 >= keys
             && !mutant::is("rejections-end-nothing");
         let is_out_of_reach = operators.possible() < operators_need
@@ -69,6 +72,7 @@ impl Electorate {
             TallyResult::Pending
         };
 
+        // The result is settled. The rest only chooses the way whose figures the tally reports.
         let shows_agents = !is_wanted
             && measuring.possible() >= self.need
             && (is_measured

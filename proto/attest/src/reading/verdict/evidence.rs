@@ -1,5 +1,14 @@
 //! The evidence that a member works and that a cluster serves. The absence of a failure is none
 //! (*honest-outcome*).
+//!
+//! A verdict that only looked for failures would stay green when the agents that report them fall silent, and when
+//! a member answers on an empty disk. So:
+//!
+//! * A member works only on a fresh reading that says so. A probe stands in only where no reading can be expected,
+//!   or such a system could never be green.
+//! * One bad sign outweighs all good ones, because probes, health and readings see different faults.
+//! * A member that has fallen from its position does not work until some member is seen to hold that data.
+//! * A cluster without evidence is unknown, and not down: its agents may be all that has failed.
 
 use super::describe::{because, clause, names};
 use super::{Cause, ClusterHealth, ServiceState};
@@ -61,6 +70,7 @@ impl ClusterReport {
     fn confirms(&self, note: &ReadingNote) -> bool {
         let Reading { participating, serving, problem, .. } = &note.reading;
         let mut running = self.voters().filter_map(|one| one.running_note(self.now));
+        // If another member's reading has the answer, the system can give one, and its absence here is a doubt.
         let can_tell = self.is_of_chain(note)
             || problem.is_some()
             || running.any(|other| other.reading.participating.is_some());
@@ -92,6 +102,7 @@ impl ClusterReport {
                 && one.fallen_from.is_some_and(|held| !self.is_held(one, held.div_ceil(2)))
         }));
         let leads = |one: &&MemberReport| one.vanished.and(one.role()) == Some(Role::Writer);
+        // One emptied writer is enough, because its followers copy it.
         let counts = votes(emptied.iter().copied()) >= self.needed() || emptied.iter().any(leads);
         if !counts || mutant::is("verdict-ignores-data") {
             return None;

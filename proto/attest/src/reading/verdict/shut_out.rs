@@ -1,4 +1,7 @@
 //! A member that a decision has shut out, but that takes writes or has taken some since (*one-writer*).
+//!
+//! The verdict on the other members cannot show this. They serve as the decision intended, while clients of the
+//! shut-out member write to a second history.
 
 use super::describe::names;
 use super::{Cause, ClusterHealth, HANDOVER, ServiceState};
@@ -27,6 +30,7 @@ impl ClusterReport {
             let cause = (ServiceState::NotServing, Cause::TwoWriters);
             return self.conclude(cause, None, summary);
         }
+        // A stop ends the split, but that member's disk is then the only copy of the writes that it took.
         let grown = Vec::from_iter(shut_out().filter(|one| self.has_own_writes(one)));
         if grown.is_empty() {
             return verdict;
