@@ -45,6 +45,7 @@ impl Worker {
             memory.pace = Pace::default();
             None
         };
+        // Waiting for an answer would delay a stop, so one that has not arrived is left to a later round.
         let (answers, leaf) = memory.asking.take(view, &executor.cluster, hold.as_ref());
         let own = executor.adapters.agent().readings().and_then(|readings| readings.own());
         let takes_part = own.as_ref().is_some_and(|note| {

@@ -1,5 +1,9 @@
 //! The agent's loop, the only task that stops or starts the member (*single-effect*).
 //!
+//! Tombstones, holds, decisions, cold starts and new lists of members all start or stop the member. With a task for
+//! each, one could start what another has just confirmed as stopped. A lock would keep them apart, but would not
+//! say which of them wins; one pure function does, and a script can test it without a member.
+//!
 //! Each round gathers a [`Snapshot`], lets the pure function [`next`] decide, and carries out its [`Intent`]s in order.
 //!
 //! * A snapshot comes from memory and the agent's own files. Whatever needs the network or the member is a
@@ -114,6 +118,7 @@ impl Worker {
         let view = self.executor.view.borrow().clone();
         let now = Box::pin(self.snapshot(&view, memory)).await?;
         let intents = next(&now);
+        // The questions go out first, so that they are answered while a long intent is carried out.
         memory.asking.begin(self, (&view, &now), &intents);
         let mut has_changed = false;
         for intent in intents {

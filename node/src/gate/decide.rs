@@ -146,6 +146,8 @@ impl Gate {
     /// [`Refusal`]: nothing is to be started.
     pub fn decide(&self, means: Means<'_>) -> Result<Allowed, Refusal> {
         loop {
+            // A pass without an answer has given the lock up to a reading. Anything may have changed meanwhile, so
+            // the next pass gathers every fact anew.
             self.disk.check_idle()?;
             if let Some(allowed) = self.decide_locked(means)? {
                 return Ok(allowed);
@@ -169,6 +171,7 @@ impl Gate {
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(Refusal::Place { source }),
         };
+        // A silent agent is a fact for the rule and no error, because a normal start can rest on `gate.state`.
         let (agent, answer) = match Agent::ask(&self.config.data_dir, &self.who) {
             Ok((agent, answer)) => (Some(agent), Ok(answer)),
             Err(silent) => (None, Err(silent)),
@@ -184,6 +187,7 @@ impl Gate {
                 }
                 Err(Closed::Ask(need)) => self.gather_more(need, &mut facts),
                 Err(Closed::Wait) => {
+                    // That reading excludes starts, so it could not begin while this gate holds the lock.
                     drop((agent, starting));
                     self.disk.open(facts.answer.is_ok());
                     return Ok(None);
@@ -223,6 +227,8 @@ impl Gate {
             written.map_err(|source| AloneRefused::Record { token, source })?;
         }
         Failpoint::PermissionUsed.reach();
+        // The agent and the disk have taken time, in which the decision may have expired or ended. `used` is from
+        // before the write above, so this use does not count against itself.
         let now = self.clock.now();
         let known = self.known(now).map_err(|unknown| gone(unknown.to_string()))?;
         judge_alone(&self.who, &known.view, certificate.as_bytes(), *used, now).map(drop)

@@ -37,6 +37,8 @@ impl Gate {
         let data_dir = &self.config.data_dir;
         let place = Place::look(&self.config.gate).and_then(|it| it.check_whole().map(|()| it));
         let place = place.map_err(|source| Refusal::Place { source })?;
+        // The rule judges the head's date. If a clock that is behind made the state count as missing, the gate
+        // would miss its tombstones and follow the pinned charter, which may fail open.
         let (now, known) = (self.clock.now(), self.known(LogTime::MAX));
         let view = known.as_ref().map(|known| known.view.clone()).unwrap_or_default();
         let program = match means {

@@ -139,10 +139,12 @@ pub(crate) async fn ask_in_agent(
     let unready = "the agent has no verified log yet";
     let (readings, history) = agent.readings().zip(view.history()).ok_or(unready)?;
     let own = &history.charter().agent(&readings.name).ok_or(unready)?.member;
+    // A decision has changed or accepted this data, so falling behind the old mark is what was voted.
     if touch == Touch::Start && readings.known_data().is_decided {
         return Ok(None);
     }
     let fetched = timeout(FETCH_MAX, readings.fetch(history)).await.ok().and_then(Result::ok);
+    // An outage of the coordinators must not become the cluster's, so the own readings have to do.
     let all = fetched.unwrap_or_else(|| readings.own_only(history));
     let known = (&all, &readings.names(history));
     let forecast =
@@ -185,6 +187,8 @@ pub(super) fn check(
     };
     match as_owner(config, &["--loss", touch.as_str()], here) {
         Ok(answer) => answer.map_or(Ok(()), Err),
+        // An unknown loss is not none. But most members lose nothing by a start or a stop, and a failed check must
+        // not hold those back.
         Err(why) if may_lose(config, &memory) => Err(HeldBack::unknown(&why)),
         Err(_) => Ok(()),
     }

@@ -1,5 +1,8 @@
 //! The gate, which runs before a member's start command (*dead-stays-dead*, *one-survivor*).
 //!
+//! Quorate cannot reach a lost host to stop its member. So that host must refuse the member by itself when it
+//! returns, perhaps before its agent runs or any coordinator answers.
+//!
 //! It decides from certified state whether the member may start, and how:
 //!
 //! * Normally, unless its name or disk is declared dead. This needs a head of bounded age, or a
@@ -12,6 +15,12 @@
 //! The agent's [`Gatekeeper`] keeps `gate.state` and holds the permission. The [`Gate`], a separate
 //! process, verifies both, and needs no agent for a normal start. It gathers the facts once (`gather`), judges
 //! them by one pure function (`rule`), and then acts (`decide`).
+//!
+//! * A head expires, because any head may predate a declaration. A survivor waits until all such heads have
+//!   expired, unless the other hosts are known to be off.
+//! * The gate is not a part of the agent, or every fault of the agent would keep a healthy member from starting.
+//! * A start alone founds a cluster, and a repeated one would found another. Its permission is therefore
+//!   used up before the start, and a crash in between costs a new vote.
 
 mod arming;
 mod ask;

@@ -1,5 +1,8 @@
 //! The gate's whole rule: one pure function of what the gate has gathered.
 //!
+//! The order of the refusals therefore stands in one place, and a preflight can ask the same function about a start
+//! that is only planned.
+//!
 //! * It reads no file, socket or clock, and changes nothing.
 //! * The first refusal wins. Those that nothing lifts come first, so that nobody signs a permit in vain.
 //! * A fact that takes time to gather is asked for only once no earlier rule refuses. The gate adds it to
@@ -164,6 +167,7 @@ pub(super) fn judge(facts: &Facts<'_>) -> Result<Opening, Closed> {
     if !key.is_current() && facts.history().map(History::charter).is_some_and(has_permits) {
         grounds = Some(by_permit(asked, Refusal::Unlisted { member: member.clone() })?);
     }
+    // The vote has chosen the survivor's data and accepted its loss, so the rest is only for a normal start.
     if start != Start::Ordinary {
         return Ok(Opening { start, grounds, warnings });
     }
@@ -173,7 +177,7 @@ pub(super) fn judge(facts: &Facts<'_>) -> Result<Opening, Closed> {
         grounds = Some(by_permit(asked, cause)?);
     }
 
-    // 7. The disk.
+    // 7. The disk. Emptied members could outvote the last copy, and a foreign disk serves another cluster's data.
     let disk = asked.disk.as_ref().ok_or(Closed::Ask(Need::Disk))?;
     if disk.report.needs_opening {
         return Err(Closed::Wait);
@@ -183,7 +187,7 @@ pub(super) fn judge(facts: &Facts<'_>) -> Result<Opening, Closed> {
     }
     warnings.extend(disk.judge(place, facts.cluster())?);
 
-    // 8. The loss.
+    // 8. The loss. Even the right disk can cost data: followers copy a writer that comes back with less.
     let loss = asked.loss.clone().ok_or(Closed::Ask(Need::Loss))?;
     loss.map_err(|why| Refusal::Loss { member, why: Box::new(why) })?;
     Ok(Opening { start, grounds, warnings })

@@ -41,6 +41,8 @@ fn is_spared(is_unsettled: bool) -> bool {
 
 pub(super) fn next(now: &Snapshot) -> Vec<Intent> {
     let mut intents = Vec::from_iter(now.stops_for_log.then_some(Intent::Mark));
+    // Without its agent, the gate sees a hold only in the file. A crash between the two writes or a restored
+    // journal leaves them different, so every round compares them.
     match (&now.hold, &now.hold_file) {
         (Some(hold), file) if file.as_ref().map(Hold::text) != Some(hold.text()) => {
             intents.push(Intent::WriteHoldFile);

@@ -65,6 +65,7 @@ pub enum Intent {
 /// Returns the steps of one round, in order.
 #[must_use]
 pub fn next(now: &Snapshot) -> Vec<Intent> {
+    // Stops come first, because an execution can take minutes, and a dead member must not run meanwhile.
     let mut intents = holds::next(now);
     let mut chores = Vec::new();
     for intent in starts::next(now).into_iter().chain(list::next(now)) {
@@ -85,6 +86,7 @@ pub fn next(now: &Snapshot) -> Vec<Intent> {
             intents.push(Intent::Wait("its member is joining its new cluster".to_owned()));
             return intents;
         }
+        // A chore that went on afterwards could start the member again, or undo what the order has done.
         Some(_) if must_stop || executes => intents.insert(0, Intent::Abandon),
         Some(_) => {
             intents.extend(order);

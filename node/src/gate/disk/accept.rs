@@ -57,6 +57,7 @@ pub fn accept_disk(config: &Config, reason: &str) -> io::Result<()> {
         }
         created => created?,
     };
+    // The record is durable before the acceptance exists, so no start rests on one that is not recorded.
     log.write_all(format!("{entry}\n").as_bytes())?;
     log.sync_all()?;
     FILE.inside(&config.data_dir).write(&mounted(directory))

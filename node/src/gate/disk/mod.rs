@@ -3,6 +3,10 @@
 //! The gate opens only on a disk that it has identified: by a reading, or by its own marker if the
 //! system has no reader. The agent reads the disk, because a gate may run as root or in the member's
 //! container. A gate reads it only if no agent answers.
+//!
+//! A reading that is late or has failed identifies nothing, so the gate stays closed. With a time limit instead, a
+//! member would start on another cluster's data whenever its disk is slow. Root can end that wait (`accept`), so a
+//! broken reader is no dead end.
 
 mod accept;
 mod follow;
@@ -74,6 +78,7 @@ impl DiskGuard {
             self.reader.begin(&self.config, Depth::Look, has_agent);
             self.reader.take().unwrap_or_else(remembered)
         });
+        // Only a finding needs the slot, and looking it up verifies `gate.state` once more.
         let is_slot_taken = report.start != Start::Allowed && is_slot_taken();
         DiskFacts { has_agent, is_slot_taken, ..self.facts(report, disk) }
     }

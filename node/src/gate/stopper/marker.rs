@@ -1,5 +1,8 @@
 //! Keeps the member's mark and the record `member.shut-out` in step with the verified log.
 //!
+//! A start by hand passes no gate. The mark is a file in the member's data, beside which its own program refuses to
+//! start. Moving the data away would leave an empty directory, on which that program could found a new cluster.
+//!
 //! Every check derives both from the log anew, so a crash at any point is repaired by the next one. The check
 //! precedes each execution: a member is marked before it is fenced, and unmarked before it is brought back.
 
