@@ -3,6 +3,13 @@
 //!
 //! Every action, and the gate's stopper, reaches the member through one [`Manager`]. It knows no log, order
 //! or verdict. Its answers are in [`super::status`], and the proof of a stop is in [`super::stop_check`].
+//!
+//! * A process, a unit and configured commands give the same answers, so a procedure is written once for all three.
+//! * A stop is checked beyond the manager's word. The manager knows only the process that it has started, which may
+//!   be a wrapper, and nothing of a member that somebody has started by hand.
+//! * A state that cannot be read is not "stopped". A survivor may start on this agent's signed stop, and would then
+//!   be a second writer (*one-writer*).
+//! * A start only asks. The caller measures whether the member comes up, because its gate may still refuse.
 
 pub mod readiness;
 
@@ -181,6 +188,7 @@ async fn halt_process(supervisor: &Supervisor, grace: Duration) -> Halted {
         ));
     };
     match supervisor.stop_within(running, grace).await {
+        // That process has ended, but something else may have started another one meanwhile.
         Ok(()) if supervisor.find().is_none() => Halted::Stopped,
         Ok(()) => Halted::Runs("another process of the member is running".to_owned()),
         Err(failure) => Halted::Runs(failure.to_string()),

@@ -72,6 +72,7 @@ impl Remains {
             halted = Halted::Stopped;
         }
         let is_unnamed = engine.is_none() && self.container().await.is_some();
+        // Only a member that has just been stopped may still be on its way out. Any other is looked for once.
         let wait =
             Wait::at_most(if halted == Halted::Stopped { LINGER } else { Duration::ZERO }, POLL);
         loop {

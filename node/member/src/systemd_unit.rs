@@ -1,4 +1,8 @@
 //! A systemd unit: the member's own, or one that it depends on.
+//!
+//! systemd answers a start, a stop or a restart as soon as it has queued the job. So that answer proves nothing,
+//! and every result is read from the unit's state. Units are looked up with `LoadUnit`, because systemd unloads a
+//! stopped unit to which nothing refers, and `GetUnit` then fails.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -286,6 +290,7 @@ impl MemberUnit {
         if !files.is_empty() {
             let paths = files.into_iter().map(|(path, _)| path).collect();
             let has_gate = words.iter().any(|word| word == "gate");
+            // systemd reports only the paths of these files. Their variables override those of `Environment=`.
             environment.extend(self.variables_of(paths, has_gate).await?);
         }
         let mut command = Vec::from_iter(words.iter().flat_map(|word| expand(word, &environment)));
@@ -298,6 +303,7 @@ impl MemberUnit {
             command.push("--".into());
             command.extend(own.command);
         }
+        // The prefix only says that the directory may be missing. It is `-` in a unit's file, and `!` on the bus.
         let directory = directory.trim_start_matches(['!', '-']);
         let directory = PathBuf::from(if directory.is_empty() { "/" } else { directory });
         Ok(Launch::new(command, environment, Some(directory)))
@@ -337,6 +343,7 @@ impl MemberUnit {
             commands.extend(property::<Vec<Exec>>(&bus, &path, SERVICE, "ExecStartPre").await?);
             Ok(commands)
         };
+        // With the prefix `-`, systemd ignores the command's exit status, so that gate would refuse in vain.
         let is_gate = |(_, words, ignores_failure, ..): &Exec| {
             !ignores_failure && words.iter().any(|word| word == "gate")
         };

@@ -2,6 +2,9 @@
 //!
 //! Other hosts learn only the cause's name, so no agent or coordinator chooses what an operator runs.
 //! The member is examined again here, because a wrong name must not run a cure that it does not need.
+//!
+//! A signed command in the agent's report would be simpler. But a signature only shows which host wrote the
+//! command, and one compromised host could then have an operator run anything.
 
 use std::time::Duration;
 

@@ -31,6 +31,7 @@ impl Executor {
                 ));
             }
         };
+        // Dropping `lifted` puts the halt back, so that also happens if this future is dropped during the command.
         let execution = command.await;
         match lifted.filter(|_| execution.answer == Answer::Applied).map(LiftedHalt::end) {
             Some(Err(why)) => {

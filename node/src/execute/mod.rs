@@ -368,6 +368,8 @@ impl Executor {
     /// Settles an order that can never be started: claimed first, so that a journal that was rolled
     /// back cannot report "nothing was done" of what it has forgotten.
     async fn refuse(&self, order: &VerifiedDecision, why: &str) -> Result<Settled, Halt> {
+        // The answer says whether an earlier process of this agent has claimed the decision. That process may have
+        // executed it under earlier settings, for example before its owner withdrew the consent.
         match self.claim(order, None).await? {
             // An agent without a claim has never started the action, under any journal.
             ClaimResult::Start => self.leave_untouched(order, why).await,

@@ -1,8 +1,11 @@
 //! The procedure for actions that are only the commands of a host's owner: `run`, modes and revocations.
 //!
-//! * Each has a check, a command and a verification. Only the command may change anything.
-//! * The check gives the witness and the preconditions, for the preflight and again before the claim.
-//! * The verdict comes from the verification, which is all that runs after a crash.
+//! * Each has a check, a command and a verification. Only the command may change anything, because the other two
+//!   are repeated, and the check also runs for proposals that are never decided.
+//! * The check gives the witness and the preconditions, for the preflight and again before the claim. The host may
+//!   have changed during the vote.
+//! * The verdict comes from the verification, which is all that runs after a crash. Nobody knows then how far the
+//!   command got, or whether it is safe to repeat.
 //! * Quorate does not know what a command does, so it never rolls one back.
 
 use std::fmt;

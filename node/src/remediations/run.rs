@@ -1,9 +1,12 @@
 //! The capability `run`: each table `[adapter.run.NAME]` maps a voted name to this host's own commands.
 //!
-//! * The voted text names no program. Its values reach the commands only as variables, and no shell
-//!   of Quorate's reads them.
-//! * A value that the table does not allow reaches no command, not even the check.
-//! * Without `verify`, the outcome says that nothing was measured (*honest-outcome*).
+//! * The voted text names no program, so a vote only chooses among what this host's owner has written down.
+//! * Its values reach the commands only as variables, and no shell of Quorate's reads them. Put into a command
+//!   line, a value could become an option or a second command.
+//! * A value that the table does not allow reaches no command, not even the check. The check may run before the
+//!   vote, on values that the proposer alone has chosen.
+//! * Without `verify`, the outcome says that nothing was measured (*honest-outcome*). An exit status of 0 shows
+//!   only that the command has ended.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -88,6 +91,8 @@ pub(crate) fn build(
         };
         let script = Script {
             command: Program {
+                // The command may start a daemon. And killing it with its agent would leave its work half done,
+                // since it is never repeated.
                 leaves_children: true,
                 outlives_agent: true,
                 ..program("command", &config.command)?
@@ -123,6 +128,7 @@ impl Script {
     /// Checks the values against the owner's patterns. A missing value counts as an empty one.
     fn allows(&self, action: &Action, run: &Run) -> Result<(), PrepareRefused> {
         let Some(patterns) = &self.values else { return Ok(()) };
+        // Such a key would reach the commands as a variable that no pattern has checked.
         if let Some(key) = run.values.keys().find(|key| !patterns.contains_key(*key)) {
             let why =
                 format!("{} takes only these on this host: {}", run.name, list(patterns.keys()));
@@ -190,6 +196,7 @@ impl Commands for Scripts {
 
     async fn check(&self, action: &Action, _deadline: Duration) -> Result<Checked, PrepareRefused> {
         let (script, run) = self.chosen(action)?;
+        // A missing program must fail the preflight. Later, other hosts may have acted already.
         let mut programs = std::iter::once(&script.command).chain(&script.verify);
         let result = match (programs.find(|it| !it.is_executable()), &script.check) {
             (Some(program), _) => Err(format!(

@@ -1,5 +1,8 @@
 //! The part of a copy that is made while the member may still run.
 //!
+//! Copying everything after the stop would lengthen the outage with the size of the data, and stopping the member
+//! early would cause an outage for a decision that may yet be vetoed.
+//!
 //! A prepared file counts only if its original has the same [`Stamp`] after the member's stop. A write through a
 //! memory map changes the stamp only if it finds its page clean. So the volume is flushed first, files that were
 //! changed since are left for later, and only the file systems that are known to behave so are trusted. The stamps
@@ -65,6 +68,8 @@ impl Prepared {
             is_trusted.then(|| rustix::fs::syncfs(&volume)).transpose()?;
             std::io::Result::Ok(is_trusted)
         };
+        // The limit is taken before the flush. A file that has changed since may have a dirty page, through which a
+        // further write would leave its stamp as it is.
         let quiet = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH + QUIET);
         let quiet = quiet.unwrap_or_default().as_secs().cast_signed();
         if !flush().map_err(disk(source.0))? {
@@ -79,6 +84,7 @@ impl Prepared {
         let mut copier = Copier::new(source.0, &data, awaited)?.hashing();
         for entry in &listed {
             let digest = match copier.copy(entry) {
+                // The member may still run, and delete a file after it was listed.
                 Err(_) if !source.0.join(&entry.name).exists() => None,
                 copied => copied?,
             };

@@ -71,6 +71,7 @@ pub(crate) fn keep(
             File::create(&copy).map_err(disk(&copy))?;
         }
     }
+    // The folder's name says that the copy is complete, so everything in it is durable before the rename.
     tree::list((&partial, &[]))?.iter().try_for_each(|it| sync(&partial.join(&it.name)))?;
     sync(&partial)?;
     awaited.step(|| fs::rename(&partial, kept).map_err(disk(kept)))?;
@@ -89,6 +90,7 @@ pub(crate) fn put_back(
             let path = directory.join(&entry.name);
             let above = path.parent().unwrap_or(directory);
             if has_existed {
+                // A rename is atomic only within one file system, and the copy may be on another.
                 let new = above.join(format!("{STAGING}file"));
                 fs::copy(copies.join(&entry.name), &new).map_err(disk(&new))?;
                 tree::make_like(&entry.metadata, &new)?;

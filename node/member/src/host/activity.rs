@@ -65,6 +65,7 @@ impl Sample {
         if let Some(directory) = directory {
             sample.add_directory(directory, agent_dir);
         }
+        // The main process may be a wrapper or a container's client. A lock in the data shows the member itself.
         let roots: BTreeSet<i32> = sample.lock_holders().into_iter().chain(main).collect();
         sample.processes = descendants(&roots);
         let (mut threads, mut paused_below) = (Vec::new(), Vec::new());

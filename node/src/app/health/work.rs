@@ -1,4 +1,8 @@
 //! Follows the work of a member that is unwell, from one sample of its processes and files to the next.
+//!
+//! A member that replays its log or compacts its store can be as silent as one that hangs, and a restart would make
+//! it begin again. So about once a second the agent samples the member's process, every process that locks a file
+//! in the data directory, their descendants, their open files, and a bounded part of that directory.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -51,6 +55,7 @@ impl Work {
             });
         }
         let taken = patience::timeout(SAMPLE_MAX, self.pending.join_next()).await;
+        // A sample that has not come back counts as a wait, because it hangs on the same disk as the member.
         self.waits = self.waits.saturating_add(1);
         if let Ok(Some(Ok((sample, has_worked, listens_elsewhere)))) = taken {
             if !sample.is_waiting {

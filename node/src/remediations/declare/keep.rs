@@ -118,6 +118,7 @@ impl Keeping {
             match self.copies.keep(proposal, within).await {
                 Ok(digest) => return Ok(format!("forensic copy {digest}")),
                 Err(why) if self.need == Need::Required => return Err(why.to_string()),
+                // The vote did not count on this copy, so its failure must not prolong the outage.
                 Err(why) => tracing::warn!(%why, "the survivor goes on without its optional copy"),
             }
         }

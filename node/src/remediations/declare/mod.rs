@@ -16,6 +16,14 @@
 //! A system supplies the primitives of [`StartAlone`](quorate_member::primitive::alone::StartAlone). The [`Declaration`] joins
 //! them with the host, and with one request in [`survivor`]. The procedure is in [`checks`], [`steps`], [`verdict`]
 //! and [`old_data`]. [`restore`] has what differs for a start on a backup, and [`rehearsal`] runs it on a copy.
+//!
+//! Only one member starts on the chosen data, even if several hold it. That costs a transfer for each of the
+//! others, but starting them together would be unsafe:
+//!
+//! * A history and a position do not show that two stores are equal, and etcd forms a quorum of different snapshots
+//!   without noticing.
+//! * Each of etcd's stores would need the same raise of its revision before any of them runs. A crash between two
+//!   hosts would leave them different, and one executor cannot roll both back.
 
 mod adapter;
 mod checks;

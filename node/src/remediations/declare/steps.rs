@@ -58,6 +58,8 @@ impl Survivor<'_> {
                     return Execution::refused(format!("{why}; nothing was changed"));
                 }
             };
+            // An earlier attempt may have left the data prepared for a start alone. This one would keep that as the
+            // old data, and a rollback would bring it back.
             if let Err(why) = self.take_back_unfinished(&prepared.witness, order.copy).await {
                 return run.fail(why);
             }
@@ -148,6 +150,7 @@ impl Run<'_> {
         };
         // From here on it may start alone, exactly once, whatever becomes of this process.
         let answered = self.start(time).await;
+        // Withdrawing makes the answer final: a slow gate cannot take the permission after this.
         match (permission.withdraw(), answered) {
             (true, Ok(())) => self.finish(&format!("started alone; {kept}")).await,
             (true, Err(why)) => {
@@ -173,12 +176,15 @@ impl Run<'_> {
             && let Some(voted) = self.attempt.kept.position
             && held < voted
         {
+            // The accepted loss was measured from the voted position, so this disk would lose more.
             return Err(format!(
                 "its disk holds position {held}, not {voted}; stop it, and declare again for the true loss"
             ));
         }
+        // The copy may have taken minutes, in which a dead member may have come back.
         survivor.require_silence(&self.declared).await?;
         if is_replaced || survivor.settings.changes_data.contains(&self.attempt.start) {
+            // The note precedes the change, so that a crash in the middle of it leaves no prepared data unnoticed.
             survivor.note_unfinished(order.proposal)?;
             self.is_changed = true;
         }
@@ -281,6 +287,7 @@ impl Run<'_> {
 
     /// Ends an attempt whose permission no gate has taken, and leaves the member stopped with its old data.
     async fn keep_stopped(&self, why: String) -> Execution {
+        // Its manager may still be starting it, and nothing may run on the data while that is taken back.
         if let Err(left) = self.service.kill().await {
             return Execution::unknown(format!("{why}; {left}"));
         }

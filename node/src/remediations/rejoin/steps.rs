@@ -85,6 +85,8 @@ impl Rejoin {
         system.prepare(&step).await?;
         open_gate(&self.gate, &prepared.action, order.token)
             .map_err(|why| format!("cannot mark the directory: {why}"))?;
+        // The old entries go first. They may count towards the quorum, and etcd refuses a second member with the
+        // same peer URL.
         for id in &survey.old_ids {
             let removed = system.remove(*id, end).await;
             removed.map_err(|why| format!("cannot remove the old entry: {why}"))?;
@@ -118,6 +120,7 @@ impl Rejoin {
             let removed = system.remove(entry.id, end).await;
             removed.map_err(|why| format!("cannot remove the new entry: {why}"))?;
         }
+        // The data goes last. A listed voter that came back empty would have forgotten its votes and its log.
         self.clear(&now).await
     }
 

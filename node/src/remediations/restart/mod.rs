@@ -110,6 +110,7 @@ impl Target {
             Ok(now) => now,
             Err(why) => return Execution::refused(why),
         };
+        // The manager may have restarted it meanwhile, and a second restart would end a run that works.
         if now.works() && now.has_other_run_than(&prepared.witness) {
             return Execution::new(Answer::AlreadyApplied, format!("it is already {now}"));
         }
