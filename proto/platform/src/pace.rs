@@ -1,5 +1,10 @@
 //! How slow this host is for this process, and deadlines that allow for it.
 //!
+//! An overloaded host looks like a failed one, and a restart makes the overload worse. Fixed deadlines that were
+//! long enough for it would delay every recovery on an idle host. So the factor follows the load: it rises within
+//! half a second, and is 1 again about 20 s after the load has ended. Without `/proc/self/task/*/schedstat`, only
+//! the lateness of samples is measured, and the factor is at most 4.
+//!
 //! The meter is off until [`start`], so libraries, simulations and tests with paused time see a
 //! factor of exactly 1. Stretch only a wait whose expiry means "give up". Never stretch a time that
 //! a safety argument relies on, such as a statement's lifetime or a lease.

@@ -1,10 +1,13 @@
 //! The small files in which a daemon keeps state beside its database.
 //!
+//! They are not in that database, because the gate must read them while the agent hangs, and some of them must
+//! outlive a journal that is lost or restored.
+//!
 //! A module declares a [`Format`]: the file's name, its header, its body, and what damage means.
 //!
 //! * A write is atomic and durable, so a reader in another process needs no lock and no running daemon.
 //! * Only a missing file means "nothing stored". One that is empty, torn, changed, too large or of a newer
-//!   version is damaged.
+//!   version is damaged. Taken for missing, a torn hold or record of a used permission would open a gate.
 //! * The meaning of damage is part of the type, so that no caller can choose another one by accident:
 //!   [`Refuse`], [`AssumeSafe`] or [`Forget`].
 //!
@@ -247,6 +250,7 @@ fn report(path: &Path, fault: &Fault, advice: &str) {
 }
 
 fn store(path: &Path, bytes: &[u8], bytes_max: u64) -> io::Result<()> {
+    // Such a file could be written, but every reader would then find it damaged.
     if bytes.len() as u64 > bytes_max {
         let why = format!("it would have more than {bytes_max} bytes");
         return Err(io::Error::new(ErrorKind::FileTooLarge, why));

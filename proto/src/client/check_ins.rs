@@ -3,6 +3,9 @@
 //! A change is sent at once. Otherwise the agent checks in once a second while its cluster is busy, and
 //! less often while it is quiet. The coordinator tells it at once when that changes,
 //! so a quiet agent has no need to poll.
+//!
+//! Check-ins bypass Raft, because readings are needed most when the coordinators have no quorum. An agent that
+//! hears from no current coordinator does not take its cluster for quiet, since it could be missing a proposal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -132,6 +135,7 @@ impl CheckIns {
                 () = sleep_until(due) => {}
             }
             let request = next.borrow_and_update().clone();
+            // A stream to a host that is off does not end by itself, so a missing answer must end it.
             if pause.take().is_none() || requests.try_send(request).is_err() {
                 return Err(broken(Status::deadline_exceeded("a check-in got no answer")));
             }

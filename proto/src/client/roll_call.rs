@@ -1,5 +1,8 @@
 //! The roll call: one light question to all coordinators at once, so that no call waits for a lost host.
 //!
+//! A host that is off refuses no connection. A command that tried the coordinators in turn would wait out a time
+//! limit for each lost one, in the very outage for which it is run. Shorter limits would fail on a slow network.
+//!
 //! * It only chooses a call's recipient, or ends a read with an error. Every result is the answer to
 //!   the call itself, so a linearizable read still needs a quorum, and a stale one carries its age.
 //! * A coordinator counts as silent only once another has answered, which shows that this host and its
@@ -160,6 +163,7 @@ impl Client {
             questions.send_modify(|all| change(all.entry(at).or_default()));
         };
         let node = &self.nodes[at];
+        // Its time begins after the lookup, so that a slow resolver makes no coordinator look silent.
         resolve::any(&[&node.endpoint.address], self.options.deadline).await;
         let began = Instant::now();
         note(&|it| it.asked = it.asked.or(Some(began)));
@@ -184,6 +188,7 @@ impl Client {
         let send = sender!(
             QuorumClient.list_coordinators(ListCoordinatorsRequest) -> ListCoordinatorsResponse
         );
+        // Each coordinator answers a stale read by itself, so the answer does not depend on the others.
         let request = ListCoordinatorsRequest { consistency: Consistency::Stale.into() };
         let limit = pace::extend(self.options.attempt_timeout);
         let status = match timeout(limit, send(node.channel.clone(), Request::new(request))).await {
@@ -221,11 +226,13 @@ impl Client {
             if let Some((reply, _)) = reply {
                 return Standing::Answered(reply.clone());
             }
+            // The fastest answer shows what this host and its network cost, which is not held against the others.
             let behind =
                 asked.zip(fastest).map(|(asked, took)| asked.elapsed().saturating_sub(took));
             let is_on = failure.is_none() && node.accepted.load(Ordering::Relaxed);
             let limit =
                 pace::extend(if is_on { ANSWER_WITHIN } else { ACCEPT_WITHIN }.mul_f64(scale));
+            // `None` sorts first, so nobody is silent until somebody has answered.
             if behind < Some(limit) {
                 let is_late =
                     fastest.is_some() && behind.is_none_or(|it| it >= pace::extend(HEAD_START));

@@ -1,5 +1,9 @@
 //! The recovery planner: what is wrong with a cluster, and who runs what next.
 //!
+//! `status`, `doctor`, pages and the board all take their step from here. With an adviser each, a page could ask
+//! for a declaration while `status` advises a cure that loses nothing. Being pure, the same code runs in a
+//! coordinator and in the command line. Its steps are typed, so that rewording a sentence changes no behaviour.
+//!
 //! ```text
 //! Answers ─► ClusterState::new ─► plan ─► RecoveryPlan ─┬─► Renderer: status, doctor, JSON
 //!                                                       ├─► FirstStep: status, pages, the board

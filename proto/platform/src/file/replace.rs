@@ -46,6 +46,7 @@ pub fn replace(path: &Path, bytes: &[u8], options: Replace) -> io::Result<()> {
         if options.private { create_private(&temporary)? } else { File::create_new(&temporary)? };
     file.write_all(bytes)?;
     if options.durable {
+        // A rename can reach the disk before the data, which would leave an empty file after a power cut.
         file.sync_all()?;
     }
     if let Some([before, _]) = options.failpoints {
@@ -55,6 +56,7 @@ pub fn replace(path: &Path, bytes: &[u8], options: Replace) -> io::Result<()> {
     if let Some([_, after]) = options.failpoints {
         after.reach();
     }
+    // The name is the directory's data. Without this, a power cut could bring the old file back.
     if options.durable { sync_directory(parent(path)) } else { Ok(()) }
 }
 

@@ -73,6 +73,8 @@ impl Header {
         if matches!(self, Self::CheckedOrBare(_, version) if found < *version) {
             return Err(Fault::Damaged);
         }
+        // This precedes the checksum, which a newer version may lay out differently. The advice for damage could
+        // make an operator remove an intact file.
         if found > self.version() {
             return Err(Fault::Newer { found, known: self.version() });
         }

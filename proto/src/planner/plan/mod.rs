@@ -59,6 +59,8 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     let recovery = state.strategy().and_then(|strategy| match strategy {
         Strategy::Failover => state.stray_members().or_else(|| state.failover()),
         Strategy::Chain => state.chain(),
+        // The first branch that applies wins. A declaration under way precedes the outage that it is to end, or the
+        // plan would advise a second one.
         Strategy::Declaration => state
             .stray_members()
             .or_else(|| state.start_due())
@@ -85,6 +87,7 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
         plan.steps.extend(isolated.map(|member| look_again(Some(member), Reason::Isolated)));
     }
     plan.steps.splice(0..0, state.free_slot());
+    // A cure loses nothing, and may make every other step needless.
     state.cure_first(&mut plan);
     // An amendment ends all open proposals, so it waits for the end of an outage.
     if !plan.is_outage {
@@ -92,6 +95,7 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     }
     state.fit_to_watching(&mut plan.steps);
     if !state.answers.has_leader {
+        // Nothing can be voted on without a leader, so only the steps on the hosts themselves remain.
         plan.steps.retain(|step| {
             matches!(step.reason, Reason::Cure { .. } | Reason::Runs)
                 || matches!(step.operation, Operation::Arm(_))
@@ -111,6 +115,7 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
         }
     }
     least_harm::mark_last_resort(&mut plan.steps);
+    // The coordinators would refuse such a step until the upgrade. A plan without one need not wait for it.
     let is_pending = state.answers.charter.as_ref().is_some_and(Charter::is_upgrade_pending);
     if is_pending && plan.steps.iter().any(|step| step.operation.needs_newer_rules()) {
         plan.steps.insert(0, Operation::Upgrade.because(Reason::UpgradePending));
