@@ -1,6 +1,9 @@
 //! Tracks which clusters are busy, and tells their agents, so that those of quiet ones need not poll.
 //!
 //! One task looks at the state for all agents. A change wakes only those whose cluster it concerns.
+//!
+//! A cluster is busy while its agents have a proposal, a decision or a drill to attend to. It is also roused for a
+//! few seconds by a caller that needs them without any of those, as a dry run does.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,6 +1,10 @@
 //! Checks that keep a command out of the Raft log while the rules are older than the newest.
 //!
-//! They cannot be part of `apply`, because old entries must give the leaves that they gave once.
+//! Rules versions 1 to 3 have known holes, and cannot be mended without changing what their logs replay to. A
+//! warning would leave the holes open, and coordinators that refused such a log would leave the gates without fresh
+//! heads. So they verify and replay, but decide nothing new: the upgrade is *pending*.
+//!
+//! These checks cannot be part of `apply`, because old entries must give the leaves that they gave once.
 //!
 //! While an upgrade is pending, nothing new is asked or approved. Claims, reports, vetoes, pauses, acts
 //! and observations still pass, so what was started ends, and the agents can report their version.
@@ -42,6 +46,7 @@ fn waits_for_upgrade(ledger: &Ledger, body: &Body) -> bool {
         Body::Open(_) | Body::Vote(_) | Body::Continue { .. } => !mutant::is("old-rules-decide"),
         // A permit only records that a gate has started its member.
         Body::Override(signed) => !ledger.history().is_permit(&signed.statement),
+        // The amendment to the newest rules is the way out, so it is the only one that passes.
         Body::Amend(signed) => signed.statement.version() < Version::LATEST,
         Body::Found(_)
         | Body::Veto(_)

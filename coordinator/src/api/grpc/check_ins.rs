@@ -1,4 +1,7 @@
 //! One agent's stream of check-ins: an answer to each, and another whenever its cluster turns busy or quiet.
+//!
+//! A stream outlasts the checks that admitted it. So it bounds its own rate, ends after a silence, and checks at
+//! each check-in that the charter still lists the agent.
 
 use std::time::Duration;
 

@@ -1,4 +1,14 @@
 //! The calls of `Mailbox` that suspend, read and recover the coordinator's host.
+//!
+//! A suspension by order has five steps:
+//!
+//! 1. One operator signs an order for the coordinator's present nonce, so the order cannot be replayed after a
+//!    restart. A coordinator with a quorum refuses it, and one without waits until that has lasted a while.
+//! 2. The coordinator records the suspension, and closes its store.
+//! 3. Each agent on the host verifies and records the order.
+//! 4. Only then does the coordinator serve its collection. Operators sign a plan after reading it, so nothing on
+//!    this host confirms the old incarnation after their signatures.
+//! 5. Given a plan with enough signatures, the coordinator applies it and starts again.
 
 use std::{fs::File, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
 

@@ -1,5 +1,14 @@
 //! The services `Mailbox` and `Grants`. They need neither a quorum nor the store, so a suspended
 //! coordinator serves them too.
+//!
+//! A letter has no authority, because its reader verifies what it carries. The rights only protect this disk and
+//! the other letters:
+//!
+//! * A letter is stored under its author's name, so only that author can replace or withdraw it.
+//! * Operators with full rights post. Anybody else whom the charter lists may post only its request for a
+//!   certificate.
+//! * Agents read only start permits and late votes on bans. Every other listed caller reads all letters.
+//! * A new host has no certificate yet. It fetches only its own grant, by a secret whose digest names the topic.
 
 mod grants;
 mod host;
