@@ -1,5 +1,9 @@
 //! `quorate.toml`: the description of a deployment. It has no secrets, and belongs in version control.
 //!
+//! It says what the deployment is to be, and not which steps lead there. So founding, joining and replacing a host
+//! are one procedure, and a command that was interrupted is simply repeated. Hosts do not fetch it from the
+//! coordinators, because their settings name commands that the hosts run.
+//!
 //! * The file authorises nothing. Operators sign its difference to the charter, and each host takes
 //!   its own settings from the copy that its owner put there.
 //! * Whatever can be checked without a host's files or the charter is checked when it is read, so a

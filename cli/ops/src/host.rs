@@ -152,6 +152,7 @@ impl<'a> Host<'a> {
             .map(|role| self.folder(role))
             .into_iter()
             .partition(|it| !self.options.replace.contains(&it.role) || !it.has_been_used());
+        // All folders are checked before the first is changed, so a file that contradicts them changes nothing.
         for folder in &kept {
             Box::pin(self.check(folder)).await?;
         }
@@ -212,6 +213,7 @@ impl<'a> Host<'a> {
         }
         match Box::pin(folder.charter_in_force()).await {
             None => report.waiting_for = Some(format!("a quorum of coordinators, to {verb} it")),
+            // A declaration relies on every host's gate, so the gate stays for as long as the charter allows one.
             Some(charter) if !armed && !charter.is_watched(cluster) => {
                 report.waiting_for =
                     Some(format!("the operators' `quorate apply`, which disarms {cluster}"));
@@ -229,6 +231,7 @@ impl<'a> Host<'a> {
 fn this_machine(file: &DeploymentFile) -> Result<&description::Host, Failure> {
     let is_here = |host: &&description::Host| {
         let mut addresses = (host.address.as_str(), 0).to_socket_addrs().into_iter().flatten();
+        // The kernel normally binds only this machine's own addresses, and port 0 collides with no daemon.
         addresses.any(|address| TcpListener::bind(address).is_ok())
     };
     let why = match Vec::from_iter(file.hosts.iter().filter(is_here)).as_slice() {

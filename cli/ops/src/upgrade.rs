@@ -1,4 +1,8 @@
 //! The amendment to the newest rules, and the daemons that hold it back.
+//!
+//! Under rules that are too old nothing else is decided, so no loss may prevent this amendment. It therefore needs
+//! no decision, and can leave out the daemons of lost hosts. It waits for every other daemon, because an older
+//! program cannot follow a log with the new rules.
 
 use quorate_attest::agent_statement::FactKind;
 use quorate_attest::charter::{Charter, Version};

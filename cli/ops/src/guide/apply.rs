@@ -4,6 +4,9 @@
 //!   of it. A posted text contributes nothing but its signatures.
 //! * A flag confirms no key that only a door vouches for: anybody on the network can open one.
 //! * Each run does what is still missing, so it can be interrupted and repeated, in any order.
+//!
+//! Signing a draft that one operator has posted would spare the others their copy of the file. But a script that
+//! confirms by a flag would then sign whatever that operator wrote.
 
 mod certificates;
 mod entry;
@@ -263,11 +266,14 @@ impl Apply<'_> {
             session: Some(&session),
             ..self.delivery((file, &in_force), &doors, own)
         };
+        // A renewal needs no amendment, so it must not wait for one that still lacks keys or signatures.
         Box::pin(self.renew_others(&delivery, &standing.charter, applied)).await;
         let draft = match membership::difference(file, Some(&standing), &all)? {
             Difference::None(warnings) => {
                 applied.warnings.extend(warnings);
                 applied.note(&standing.charter);
+                // Grants may still be due: the run that amended the charter may have been interrupted, or have
+                // lacked the authority's key.
                 return Box::pin(self.hand_out(&delivery, &all, true, applied)).await;
             }
             Difference::Incomplete(missing) => match missing.first() {

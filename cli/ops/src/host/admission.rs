@@ -285,6 +285,7 @@ impl Host<'_> {
             ));
             return self.remove_unit(report);
         }
+        // systemd expands specifiers and variables in `ExecStart=`, even between quotes.
         let source = source.to_string_lossy().replace('%', "%%").replace('$', "$$");
         let text = format!(
             "# `quorate up` removes this unit once the operators have admitted this host.\n\

@@ -122,6 +122,8 @@ impl Folder {
     ) -> Result<(), Failure> {
         let ids = Vec::from_iter(charter.node_ids());
         let threshold = usize::try_from(charter.threshold).unwrap_or(usize::MAX);
+        // Cosigning and Raft each have a quorum. Where one of them takes every coordinator, no restart could ever
+        // be spared, so all the others have to do.
         let needed = threshold.max(ids.len() / 2 + 1).min(ids.len().saturating_sub(1));
         let rank = ids.iter().position(|id| *id == own).unwrap_or_default() as u64;
         let is_own_slot = || {

@@ -1,4 +1,7 @@
 //! Drafts the charter that the file describes: which keys, members and clusters come and go.
+//!
+//! The draft depends on no clock and no randomness. Signatures add up only on identical texts, and each operator
+//! drafts alone.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +48,7 @@ pub fn difference(
     }
     let others = old.iter().flat_map(|it| it.node_ids()).filter(|id| !kept.contains(id));
     plan.removals.extend(others.map(|id| Removal::of_key(Role::Coordinator, id)));
+    // A draft of only the hosts that have answered would differ between operators who run at different times.
     if !plan.missing.is_empty() {
         return Ok(Difference::Incomplete(plan.missing));
     }
@@ -52,6 +56,7 @@ pub fn difference(
     values::set(file, standing, &mut draft.charter)?;
     check_pins(file, &draft.charter)?;
     match old {
+        // Every draft has the next epoch, so it is compared with an amendment that changes nothing else.
         Some(old) if draft.charter == amendment::finish(&amendment::next(old)?)? => {
             return Ok(Difference::None(draft.warnings));
         }
@@ -202,6 +207,7 @@ impl<'a> Plan<'a> {
             let step = format!("have {name} run `quorate apply --as {name}`, and share the file");
             match &operator.key {
                 Some(key) if present == Some(key) => kept.push(key),
+                // The file predates a rotation or a removal. That key may have left because it was stolen.
                 Some(key) if self.standing.is_some_and(|it| it.has_used(key.public())) => {
                     let line = file.line(&["operator", name, "key"]);
                     let left =

@@ -96,6 +96,7 @@ impl<D: Document> Round<D> {
             }
             rounds.push(round);
         }
+        // A new charter's own keys may sign it too, so a stranger's text could otherwise pass for a round.
         rounds.retain(|round| {
             basis.is_none_or(|it| it.operator.iter().any(|line| round.is_signed_by(&line.key)))
         });

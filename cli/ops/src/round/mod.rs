@@ -1,5 +1,8 @@
 //! The signing round: one text that several people sign, passed on in letters or in one file.
 //!
+//! Amendments, permits, overrides and the like all collect signatures. They share this code, so that no kind of
+//! text can forget to verify them.
+//!
 //! * A round holds one text. Copies of another text are never merged into it.
 //! * Letters and files vouch for nothing, so a signature counts only once it is verified against a
 //!   charter. A signer who lacks that charter passes the others' signatures on uncounted.
@@ -127,6 +130,7 @@ impl<D: Document> Round<D> {
             ))
             .help("all operators must sign copies of one text"));
         }
+        // Every line is checked before any is joined, so a bad copy leaves the round as it was.
         let text = self.text().text();
         for line in &copy.lines {
             let why = match self.key_of(line) {
@@ -190,6 +194,7 @@ impl<D: Document> Round<D> {
             let keys = self.signed.lines.iter().filter_map(|it| self.text().key_in(charter, it));
             let names = BTreeSet::from_iter(keys.map(|key| key.name().clone()));
             let have = charter.count_operators(&names);
+            // With parties, a colleague of somebody who has signed would add nothing, and is not named.
             let counts =
                 |name: &&KeyName| charter.count_operators(names.iter().chain([*name])) > have;
             Missing {

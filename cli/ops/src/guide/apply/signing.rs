@@ -205,6 +205,7 @@ impl Apply<'_> {
             // A change of the leader or of the coordinators is no reason to give up.
             drop(Box::pin(delivery.gather(round)).await);
             let Ok(now) = signed_charter(session, 0).await else { continue };
+            // Another signer has submitted it first.
             if now.statement == *round.text() {
                 round.add(&now)?;
                 applied.signers = round.signers();
