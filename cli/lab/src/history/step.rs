@@ -22,7 +22,7 @@ pub(super) trait Vocabulary: Copy + PartialEq + Sync + 'static {
     fn is_recovery(self) -> bool;
 }
 
-/// The action of a step. `docs/how-to/test-your-recovery.md` describes each.
+/// The action of a step. `docs/how-to/write-a-system-file.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verb {
     Shared,

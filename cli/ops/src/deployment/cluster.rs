@@ -198,7 +198,7 @@ impl ClusterOptions {
         }
         let help = match flag {
             "--backup-store" => {
-                "add [adapter.data] to each agent.toml, as in docs/reference/member-data.md"
+                "add [adapter.data] to each agent.toml, as in docs/reference/actions.md"
             }
             _ => "quorate init --help",
         };

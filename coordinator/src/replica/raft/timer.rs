@@ -1,9 +1,9 @@
 //! Raft's heartbeat and election timers (Ongaro and Ousterhout 2014, section 5.2).
 //!
 //! openraft's own timers are off, because they have fixed lengths and start the election timeout
-//! only after the leader's lease (ADR 6). Safety does not depend on these timers: openraft still
-//! checks every lease, pre-vote and vote. The election timeout is stretched while a host is slow
-//! (`transport::tempo`).
+//! only after the leader's lease (`coordinator/design.md`). Safety does not depend on these timers:
+//! openraft still checks every lease, pre-vote and vote. The election timeout is stretched while a
+//! host is slow (`transport::tempo`).
 
 use std::time::{Duration, SystemTime};
 

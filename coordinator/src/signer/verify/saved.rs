@@ -6,7 +6,7 @@
 //!   coordinator's file passes;
 //! * its leaves must be a prefix of the head that this coordinator cosigned last.
 //!
-//! Any other file is ignored, and the whole log is replayed. `docs/reference/formats.md` has the layout.
+//! Any other file is ignored, and the whole log is replayed. `coordinator/store/design.md` has the layout.
 
 use std::collections::BTreeMap;
 

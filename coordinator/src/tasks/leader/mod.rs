@@ -43,7 +43,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The minimum interval between ticks, and between checks of what is due.
 const TICK_PAUSE: Duration = Duration::from_millis(20);
 /// The most that the leader's clock may be behind log time. A majority accepted that time within 2
-/// s; the rest is how far a decision's date may lag (ADR 5).
+/// s; the rest is how far a decision's date may lag (`coordinator/design.md`).
 const BEHIND_MAX: Span = Span::from_secs(10);
 /// The first interval between transfers to a better clock. It doubles, because elections do not
 /// help if every clock is behind.

@@ -28,7 +28,9 @@ impl Runner {
             (Some(other), _) => Err(FlagError::new(format!(
                 "--service {other}: expected kubeadm or docker"
             ))
-            .help("for another manager, edit [adapter.service] as in docs/reference/service.md")),
+            .help(
+                "for another manager, edit [adapter.service] as in docs/reference/configuration.md",
+            )),
         }
     }
 

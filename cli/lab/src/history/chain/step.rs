@@ -31,7 +31,7 @@ pub(super) const CHECKS: [&Sequence; 5] = [
     ],
 ];
 
-/// The action of a step. `docs/how-to/test-your-recovery.md` describes each.
+/// The action of a step. `docs/how-to/write-a-system-file.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::history) enum Verb {
     Layout(Topology),

@@ -1,6 +1,6 @@
 //! The `exec` adapter: one JSON document in, one JSON document out, through an operator's program.
 //!
-//! `docs/reference/exec.md` has the protocol. A program's *effective* counts only if the signals that it
+//! `docs/reference/actions.md` has the protocol. A program's *effective* counts only if the signals that it
 //! promised to change have changed. The adapters `http` and `jsonrpc` send the same documents to a server
 //! ([`http`](super::http)).
 
