@@ -188,7 +188,7 @@ fn run_all(first: u64, points: u64) -> Summary {
     }
     eprintln!(
         "evidence power-loss-journal: {} of {} checks found an acknowledged write missing, in {} simulated power \
-         failures that discarded {} sectors. The seeds were {first} to {}.",
+         failures that discarded {} sectors.\nThe seeds were {first} to {}.",
         all.losses.len(),
         all.acknowledged,
         all.points,

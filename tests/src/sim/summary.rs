@@ -85,12 +85,11 @@ impl Summary {
     pub fn in_short(&self) -> String {
         let faults: u64 = self.faults.values().sum();
         format!(
-            "{} of {} seeds broke a guarantee, in {:.1} simulated hours with {faults} faults and {} decisions. The first seed was {}.",
+            "{} of {} seeds broke a guarantee, in {:.1} simulated hours with {faults} faults and {} decisions.",
             self.violations.len(),
             self.seeds,
             self.simulated_seconds as f64 / 3_600.0,
             self.decisions,
-            self.first_seed,
         )
     }
 

@@ -34,7 +34,7 @@ fn injected_faults_break_no_guarantee() {
     }
     let summary = Summary::of(first, wanted);
     eprintln!("robustness: {summary}");
-    eprintln!("evidence robustness: {} The first seed was {first}.", summary.in_short());
+    eprintln!("evidence robustness: {}\nThe first seed was {first}.", summary.in_short());
     let unreached = summary.unreached();
     if !unreached.is_empty() {
         eprintln!("robustness: not reached: {unreached:?}");

@@ -154,7 +154,7 @@ fn run_all(first: u64, points: u64) -> Summary {
         }
         seed += cores;
     }
-    eprintln!("evidence power-loss-store: {all}. The seeds were {first} to {}.", seed - 1);
+    eprintln!("evidence power-loss-store: {all}.\nThe seeds were {first} to {}.", seed - 1);
     if let Some((seed, moment, loss)) = all.losses.first() {
         panic!(
             "write {moment}: {loss:?}\nREPRODUCE WITH: QUORATE_POWER_LOSS_SEED={seed} \
