@@ -6,7 +6,7 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Awaited, WrongData};
 use quorate_systems as systems;
 
-const MANUAL: &str = "docs/how-to/recover-from-wrong-data.md";
+const MANUAL: &str = "docs/how-to/bring-members-back.md";
 
 fn rejoin(config: &Config) -> shell::Command {
     shell::quorate("rejoin").argument(&config.member).option("--cluster", &config.cluster)
