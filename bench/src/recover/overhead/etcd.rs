@@ -97,6 +97,11 @@ async fn fill(site: &Site, megabytes: u64) -> Result<()> {
         stream::iter(next..next + BATCH).for_each_concurrent(WRITERS, write).await;
         next += BATCH;
     }
+    // A member saves its commit index with the next entry. If `--force-new-cluster` discards entries that the store
+    // has applied, etcd ignores as many new writes, and the timeouts of those would count as the hand's time.
+    for _ in 0..2 {
+        first_write(site, SURVIVOR).await?;
+    }
     // Unwritten pages would delay every flush of the recovery.
     Ok(rustix::fs::syncfs(std::fs::File::open(store)?)?)
 }
