@@ -347,10 +347,21 @@ impl Opened {
     fn spawn_tasks(&self, raft: &Raft) {
         let (Context { handle, signer, news, readiness, .. }, stop) =
             (&self.servers.context, &self.stop);
-        self.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
+        let (new_roles, roles) = watch::channel(raft::role(raft));
+        self.spawn(raft::timer::keep(
+            handle.clone(),
+            self.config.raft,
+            roles.clone(),
+            stop.clone(),
+        ));
         self.until_stop(handover::keep(handle.clone()));
         self.until_stop(follow_charter(handle.clone()));
-        self.spawn(membership::reconcile(handle.clone(), handle.leaves().watch(), stop.clone()));
+        self.spawn(membership::reconcile(
+            handle.clone(),
+            handle.leaves().watch(),
+            roles,
+            stop.clone(),
+        ));
         self.until_stop(raft::time_reset::compact_after_resets(handle.clone()));
         self.until_stop(alarms::tell(handle.clone()));
         self.until_stop(timers::tell(handle.clone()));
@@ -362,7 +373,12 @@ impl Opened {
             charter: self.files.charter.clone(),
             news: Arc::clone(news),
         }));
-        self.spawn(raft::watch_core(raft.clone(), self.replica.fault.clone(), stop.clone()));
+        self.spawn(raft::watch_core(
+            raft.clone(),
+            new_roles,
+            self.replica.fault.clone(),
+            stop.clone(),
+        ));
         self.until_stop(become_ready(handle.clone(), readiness.clone()));
     }
 }

@@ -18,7 +18,6 @@ use openraft::{
     Membership, Precondition, RaftMetrics, ServerState,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, InitializeError, RaftError},
-    metrics::RaftServerMetrics,
     type_config::alias::CommittedLeaderIdOf,
 };
 use quorate_attest::charter::Charter;
@@ -26,7 +25,7 @@ use quorate_store::{EntryPayload, LogId, PeerNode, StoredMembership, TypeConfig}
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::Raft;
+use super::{Raft, Role};
 use crate::replica::handle::Handle;
 
 /// The polling interval without notifications.
@@ -67,24 +66,29 @@ pub fn roster(charter: &Charter) -> Roster {
 pub(crate) async fn reconcile(
     handle: Handle,
     mut charters: watch::Receiver<u64>,
+    mut roles: watch::Receiver<Role>,
     stop: CancellationToken,
 ) {
     let raft = handle.raft().clone();
     loop {
         charters.borrow_and_update();
+        let leads = roles.borrow_and_update().state == ServerState::Leader;
         let sight = RaftView::of(&raft.metrics().borrow_watched());
         let stepped = tokio::select! {
             () = stop.cancelled() => return,
             stepped = step(&handle, &sight) => stepped,
         };
         let pause = match stepped {
-            Progress::Done => LOOK_EVERY,
+            Progress::Settled | Progress::Done => LOOK_EVERY,
             Progress::Again => RETRY_AFTER,
         };
+        // Every heartbeat changes the metrics, so only a leader with steps ahead follows them.
+        let has_steps = leads && !matches!(stepped, Progress::Settled);
         tokio::select! {
             () = stop.cancelled() => return,
             changed = charters.changed() => if changed.is_err() { return },
-            () = changes(&raft, &sight) => {}
+            changed = roles.changed() => if changed.is_err() { return },
+            () = changes(&raft, &sight), if has_steps => {}
             () = sleep(pause) => {}
         }
     }
@@ -127,9 +131,6 @@ fn is_caught_up(matched: Option<LogId>, last_index: u64) -> bool {
 
 /// Resolves once Raft's state differs from `sight`, or Raft has stopped.
 async fn changes(raft: &Raft, sight: &RaftView) {
-    // Only a leader takes steps, so followers are not woken by every heartbeat.
-    let leads = |now: &RaftServerMetrics<TypeConfig>| now.state == ServerState::Leader;
-    drop(raft.server_metrics().wait_until(leads).await);
     let mut metrics = raft.metrics();
     while RaftView::of(&metrics.borrow_watched()) == *sight {
         if metrics.changed().await.is_err() {
@@ -142,6 +143,8 @@ async fn changes(raft: &Raft, sight: &RaftView) {
 type CommittedLeaderId = CommittedLeaderIdOf<TypeConfig>;
 
 enum Progress {
+    /// The voters are those of the charter.
+    Settled,
     /// Nothing to do until something changes.
     Done,
     /// A step failed and has to be repeated.
@@ -160,7 +163,9 @@ async fn step(handle: &Handle, sight: &RaftView) -> Progress {
         return handle.transfer_leader(to).await.map_or(Progress::Again, |()| Progress::Done);
     }
     let Some(change) = next_change(sight.membership.membership(), &wanted, &sight.caught_up) else {
-        return Progress::Done;
+        let voters = sight.membership.membership().get_joint_config();
+        let is_settled = matches!(&voters[..], [only] if only.iter().eq(wanted.keys()));
+        return if is_settled { Progress::Settled } else { Progress::Done };
     };
     tracing::info!(change = ?change, "the charter's coordinators differ from Raft's membership");
     match append(handle.raft(), leader, &sight.membership, change).await {

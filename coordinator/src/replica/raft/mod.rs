@@ -20,8 +20,11 @@ pub(crate) mod view;
 use std::sync::Arc;
 
 use metrics::counter;
-use openraft::{ConfigError, SnapshotPolicy, async_runtime::WatchReceiver};
+use openraft::{
+    ConfigError, SnapshotPolicy, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
+};
 use quorate_store::{Fault, FaultCell, StateMachine, TypeConfig};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::runtime::config::RaftConfig;
@@ -61,13 +64,30 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
     .map(Arc::new)
 }
 
-/// Raises a fault when the Raft core ends, so that the process does not keep answering without it.
-pub(crate) async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
+/// This replica's role, vote and membership.
+pub(crate) type Role = RaftServerMetrics<TypeConfig>;
+
+/// Returns the present role. It lacks the time of the leader's last message, which would wake every
+/// watcher at each heartbeat.
+pub(crate) fn role(raft: &Raft) -> Role {
+    Role { last_leader_contact: None, ..raft.server_metrics().borrow_watched().clone() }
+}
+
+/// Keeps `roles` current, and raises a fault when the Raft core ends, so that the process does not keep
+/// answering without it.
+pub(crate) async fn watch_core(
+    raft: Raft,
+    roles: watch::Sender<Role>,
+    fault: FaultCell,
+    stop: CancellationToken,
+) {
     let mut metrics = raft.server_metrics();
     let mut leader = None;
     let ended = async {
         loop {
-            let now_leads = metrics.borrow_and_update().current_leader;
+            let now = Role { last_leader_contact: None, ..metrics.borrow_and_update().clone() };
+            let now_leads = now.current_leader;
+            roles.send_if_modified(|it| std::mem::replace(it, now) != *it);
             if now_leads.is_some() && now_leads != leader {
                 if leader.is_some() {
                     counter!("quorate_raft_leader_changes_total").increment(1);

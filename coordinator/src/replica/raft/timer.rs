@@ -7,41 +7,36 @@
 
 use std::time::{Duration, SystemTime};
 
-use openraft::{
-    Instant as _, ServerState, async_runtime::WatchReceiver, errors::Fatal,
-    metrics::RaftServerMetrics,
-};
+use openraft::{Instant as _, ServerState, errors::Fatal};
 use quorate_store::{TypeConfig, runtime};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, sleep_until},
+};
 use tokio_util::sync::CancellationToken;
 
-use super::Raft;
+use super::{Raft, Role};
 use crate::{replica::handle::Handle, runtime::config::RaftConfig};
 
-/// Runs both timers until `stop`, or until Raft has stopped.
-pub(crate) async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
-    let mut changes = handle.raft().server_metrics();
+/// Runs both timers until `stop`, or until Raft has stopped. Each change of `roles` restarts them.
+pub(crate) async fn keep(
+    handle: Handle,
+    config: RaftConfig,
+    mut roles: watch::Receiver<Role>,
+    stop: CancellationToken,
+) {
     let mut timer = Timer { handle, config, is_ahead: false, has_stood: false };
     loop {
-        let now = changes.borrow_and_update().clone();
+        let now = roles.borrow_and_update().clone();
         let leads = now.state == ServerState::Leader;
         timer.has_stood &= now.current_leader.is_none();
         let kept = async { if leads { timer.lead().await } else { timer.follow().await } };
-        let has_changed = |later: &Metrics| restarts_timers(&now, later);
         tokio::select! {
             () = stop.cancelled() => return,
-            changed = changes.wait_until(has_changed) => if changed.is_err() { return },
+            changed = roles.changed() => if changed.is_err() { return },
             _ended = kept => return,
         }
     }
-}
-
-type Metrics = RaftServerMetrics<TypeConfig>;
-
-/// Returns whether the role, the vote or the membership has changed. The metrics also change with
-/// each message of the leader, which [`silence`] allows for by itself.
-fn restarts_timers(before: &Metrics, now: &Metrics) -> bool {
-    *before != Metrics { last_leader_contact: before.last_leader_contact, ..now.clone() }
 }
 
 struct Timer {
