@@ -17,8 +17,10 @@ use super::{
 use crate::replica::handle::Handle;
 
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
-/// The interval between two looks at an empty queue.
+/// The interval between two looks at a queue, while it changes or cannot be confirmed.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The longest wait for a change.
+const REST_MAX: Duration = Duration::from_secs(5);
 /// The longest pause after a failure, before jitter.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
@@ -56,11 +58,21 @@ pub(super) async fn run(handle: Handle, outboxes: Outboxes, other: Other, sink: 
     let backoff = backoff.without_max_times();
     let (mut pauses, mut is_gone) = (backoff.build(), false);
     loop {
+        let (Other::Own(others) | Other::Leaders(others)) = &other;
+        let changes = (outboxes.changed(), others.changed());
         let due = || next(&outboxes.read(), &other.earlier(), &sink.name);
         let has_work = outboxes.is_served_here() && due().is_some();
         let is_current = has_work && outboxes.confirm().await;
         let found = is_current.then(due).flatten();
         let Some(((entry, event), in_force)) = found.zip(handle.in_force()) else {
+            // An empty queue stays so until an outbox changes, and a new leader applies an entry first.
+            if !has_work {
+                tokio::select! {
+                    () = changes.0 => {}
+                    () = changes.1 => {}
+                    () = timer::pause(REST_MAX) => continue,
+                }
+            }
             timer::pause(LOOK_EVERY).await;
             continue;
         };

@@ -51,6 +51,19 @@ impl Outboxes {
         self.handle.machine(|machine| machine.state().outbox().clone()).unwrap_or_default()
     }
 
+    /// Returns a future that resolves once the outbox may differ from what it is now.
+    pub(super) fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let (own, mut applied) =
+            (self.own.as_ref().map(|it| it.subscribe()), self.handle.applied());
+        applied.mark_unchanged();
+        async move {
+            let _closed = match own {
+                Some(mut own) => own.changed().await,
+                None => applied.changed().await,
+            };
+        }
+    }
+
     /// Changes the outbox, and returns whether that is known to have worked.
     pub(super) async fn change(&self, change: OutboxChange) -> bool {
         let mut result = Ok(());
