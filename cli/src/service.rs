@@ -295,7 +295,7 @@ async fn serve(
         tokio::select! {
             started = start(loaded, notify) => Some(started),
             // Without its peers, a coordinator never finishes the rollback check.
-            () = suspension::begun(&loaded.data_dir) => None,
+            () = suspension::begun(&loaded.data_dir, None) => None,
         }
     };
     let started = tokio::select! {
@@ -330,7 +330,7 @@ async fn serve(
             supervision::stopping();
             Some(Exit::Ok)
         }
-        () = suspension::begun(&loaded.data_dir) => {
+        () = suspension::begun(&loaded.data_dir, Some(&running)) => {
             supervision::step("closing the store for a recovery");
             None
         }

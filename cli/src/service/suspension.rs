@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_coordinator::Config;
-use quorate_coordinator::app::suspended;
+use quorate_coordinator::app::{Running, suspended};
 use quorate_coordinator::notify::Settings;
 use quorate_coordinator::storage::suspension::order;
 use quorate_ops::incarnation::{daemon, is_suspended};
@@ -15,6 +15,8 @@ use super::supervision;
 
 /// The interval at which the host's state is read.
 const POLL: Duration = Duration::from_millis(250);
+/// The same while the coordinator has a leader, and so needs no recovery.
+const POLL_WITH_LEADER: Duration = Duration::from_secs(1);
 /// The pause after a failure to serve the mailbox.
 const SERVE_AGAIN: Duration = Duration::from_secs(2);
 const ORDERED: &str = "an operator has suspended this host for a recovery; the coordinator starts \
@@ -23,13 +25,14 @@ const SUSPENDED: &str = "`quorate recover collect` has suspended this host; the 
                          after `quorate recover apply` or `quorate recover abort`";
 
 /// Resolves once the host is suspended.
-pub(super) async fn begun(data_dir: &Path) {
-    let data_dir = data_dir.to_owned();
+pub(super) async fn begun(data_dir: &Path, running: Option<&Running>) {
+    let (data_dir, handle) = (data_dir.to_owned(), running.map(|it| it.handle().clone()));
     // The main thread would have to be woken by a worker each time. Dropping the set ends the task.
     let mut polling = tokio::task::JoinSet::new();
     polling.spawn(quorate_platform::task::boxed(async move {
         while !is_suspended(&data_dir) {
-            quorate_platform::timer::pause(POLL).await;
+            let has_leader = handle.as_ref().is_some_and(|it| it.leader().is_some());
+            quorate_platform::timer::pause(if has_leader { POLL_WITH_LEADER } else { POLL }).await;
         }
     }));
     polling.join_all().await;
