@@ -51,6 +51,8 @@ impl Worker {
             }
             Intent::LetGo => stopper.brake.let_go().await,
             Intent::Publish(said) => stopper.publish(said),
+            // Each question to the journal wakes its thread.
+            Intent::CloseEnded if memory.is_journal_idle => {}
             Intent::CloseEnded => drop(executor.close_ended().await?),
             Intent::Wait(why) => {
                 if let Some(token) = order {
@@ -67,7 +69,9 @@ impl Worker {
             }
             Intent::Enforce if memory.asking.is_repeating() => {}
             Intent::Enforce => {
-                undo::run_due(executor, &mut memory.retries).await?;
+                if !memory.is_journal_idle {
+                    undo::run_due(executor, &mut memory.retries).await?;
+                }
                 reapply::check_next(executor, &mut memory.checks).await?;
             }
             Intent::Begin(chore) => self.begin_chore(chore, memory),

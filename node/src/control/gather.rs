@@ -24,9 +24,12 @@ impl Worker {
         let (cluster, token) = (executor.cluster.clone(), slot.map(|slot| slot.token));
         let journalled = executor.journal.with(move |journal| {
             let entry = token.and_then(|token| journal.entry(&cluster, token));
-            (journal.held().cloned(), entry.map(|entry| entry.phase))
+            let is_idle = journal.undos().next().is_none()
+                && journal.entries().all(|entry| entry.phase.is_final());
+            (journal.held().cloned(), entry.map(|entry| entry.phase), is_idle)
         });
-        let (hold, phase) = journalled.await.map_err(Halt::from)?;
+        let (hold, phase, is_idle) = journalled.await.map_err(Halt::from)?;
+        memory.is_journal_idle = is_idle && slot.is_none();
         let hold_file = match held::read(&stopper.data_dir) {
             Ok(HeldFile::Held(hold)) => Some(hold),
             Ok(HeldFile::None | HeldFile::Unreadable) | Err(_) => None,
@@ -51,6 +54,7 @@ impl Worker {
         let takes_part = own.as_ref().is_some_and(|note| {
             note.reading.participating == Some(true) || note.reading.serving == Some(true)
         });
+        memory.takes_part = takes_part;
         let (log, decided) = (self.log_facts(view), own.map_or(0, |note| note.decided));
         let to_follow = view.history().and_then(|history| {
             memory.following.facts(self, (history, decided), leaf, answers.turn.is_some())

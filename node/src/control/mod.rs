@@ -44,6 +44,8 @@ use crate::execute::{Executor, Halt};
 use crate::gate::stopper::Stopper;
 use crate::journal::JournalHalt;
 
+/// The interval between two rounds beside a working member, while there is nothing to do.
+const CALM_TICK: Duration = Duration::from_secs(1);
 /// How often forgotten things are swept out.
 const SWEEP: Duration = Duration::from_secs(600);
 /// The time that an action may still take after the agent was asked to stop.
@@ -81,6 +83,12 @@ pub struct Memory {
     relisting: Relisting,
     /// Since when no open proposal needs the hold.
     unneeded: Option<Instant>,
+    /// Whether the last snapshot found no order, no open entry and no undo.
+    is_journal_idle: bool,
+    /// Whether it found the member working.
+    takes_part: bool,
+    /// Whether the last round had nothing to do beside a working member.
+    is_calm: bool,
     chore: Option<(Chore, BoxFuture<'static, Result<(), String>>)>,
 }
 
@@ -88,7 +96,7 @@ impl Worker {
     /// Works until `stop`.
     pub async fn run(self, stop: CancellationToken) -> Result<(), WorkHalt> {
         let mut view = self.executor.view.clone();
-        let mut tick = timer::every(TICK);
+        let mut due = Instant::now();
         let mut sweep = tokio::time::interval(SWEEP);
         let mut memory = Memory::default();
         loop {
@@ -96,13 +104,18 @@ impl Worker {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
                 _ = sweep.tick() => self.executor.sweep().await?,
-                _ = tick.tick() => {}
+                () = tokio::time::sleep_until(due) => {}
                 changed = view.changed() => if changed.is_err() { return Ok(()) },
                 Some(result) = chore => self.end_chore(&mut memory, result),
             }
-            let mut doing = pin!(self.round(&mut memory));
+            let (soon, later) = (timer::next(TICK), timer::next(CALM_TICK));
+            let mut doing = pin!(async {
+                let goes_on = self.round(&mut memory).await?;
+                let next = if memory.is_calm { later } else { soon };
+                Ok(if goes_on { Instant::now() } else { next })
+            });
             tokio::select! {
-                goes_on = &mut doing => if goes_on? { tick = timer::every(TICK) },
+                next = &mut doing => due = next?,
                 () = stop.cancelled() => {
                     // Time to come to an end; what does not is dropped, and probed at the next start.
                     let rest = tokio::time::timeout(REST, doing).await;
@@ -120,6 +133,12 @@ impl Worker {
         let intents = next(&now);
         // The questions go out first, so that they are answered while a long intent is carried out.
         memory.asking.begin(self, (&view, &now), &intents);
+        memory.is_calm = memory.is_journal_idle
+            && memory.takes_part
+            && memory.checks.is_empty()
+            && now.chore.is_none()
+            && now.present_hold().is_none()
+            && intents.iter().all(Intent::is_routine);
         let mut has_changed = false;
         for intent in intents {
             has_changed |= Box::pin(self.act(intent, (&view, &now), memory)).await?;

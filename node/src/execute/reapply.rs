@@ -62,6 +62,11 @@ impl Duty<'_> {
 }
 
 impl Checks {
+    /// Returns whether no restriction is being checked.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     fn last(&self, duty: &Duty<'_>) -> Option<LogTime> {
         self.0.get(&duty.proposal).map(|check| check.at)
     }

@@ -62,6 +62,20 @@ pub enum Intent {
     Begin(Chore),
 }
 
+impl Intent {
+    /// Returns whether every round has this step, also while nothing happens.
+    pub(super) const fn is_routine(&self) -> bool {
+        matches!(
+            self,
+            Self::Mark
+                | Self::LetGo
+                | Self::Publish(Standstill::Free)
+                | Self::CloseEnded
+                | Self::Enforce
+        )
+    }
+}
+
 /// Returns the steps of one round, in order.
 #[must_use]
 pub fn next(now: &Snapshot) -> Vec<Intent> {
