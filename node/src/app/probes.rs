@@ -14,6 +14,7 @@ use quorate_member::probe::{Examination, Probe, Reading};
 use quorate_platform::timer;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::first_start::FirstStart;
@@ -33,6 +34,8 @@ use crate::voter::monitor::Seen;
 const EAGER_FOR: Duration = Duration::from_secs(60);
 /// The pause between those repetitions. A probe that takes over a fifth of it is not repeated.
 const EAGER_PAUSE: Duration = Duration::from_millis(100);
+/// The time within which a reading must end to stand for a probe.
+const READ_WITHIN: Duration = Duration::from_millis(50);
 
 /// The agent's probes. Each member has its own task, so that one that hangs delays no other.
 pub(super) struct Probes {
@@ -55,6 +58,24 @@ struct Prober {
     /// The own member, and the wait for its first start.
     own: (MemberId, FirstStart),
     stops: Stops,
+    /// Whether the own member's readings can stand for its probe.
+    is_covered: bool,
+}
+
+/// Returns the start of the next reading that stands for a probe, or `None` once the probe is `due`. If
+/// readings stand for it already, one that does not makes it due at once.
+async fn next_pass(
+    readings: &mut watch::Receiver<Option<Instant>>,
+    due: Instant,
+    is_replaced: bool,
+) -> Option<Instant> {
+    loop {
+        timeout_at(due, readings.changed()).await.ok()?.ok()?;
+        let prompt = readings.borrow_and_update().filter(|began| began.elapsed() < READ_WITHIN);
+        if prompt.is_some() || is_replaced {
+            return prompt;
+        }
+    }
 }
 
 /// Returns the probes of `config`, the own member's first.
@@ -75,6 +96,8 @@ impl Probes {
         let (seen, readings) = mpsc::channel(64);
         let (interval, timeout) = (config.probe.interval, config.probe.timeout);
         let stops = Stops::begin(config, &adapters);
+        let own_probe = config.probe.own.as_ref().zip(adapters.reader());
+        let is_covered = own_probe.is_some_and(|(probe, reader)| reader.covers(probe));
         let probes = Self {
             health: HealthWatch::new(config, &adapters, stops.clone(), clock.clone()),
             cluster: config.cluster.clone(),
@@ -90,6 +113,7 @@ impl Probes {
                 readings: Readings::default(),
                 own: (config.member.clone(), first),
                 stops,
+                is_covered,
             },
         };
         (probes, readings)
@@ -232,24 +256,35 @@ impl Prober {
     }
 
     async fn run(self, member: MemberId, probe: Probe) {
-        let mut due = tokio::time::Instant::now();
+        let mut due = Instant::now();
         let mut warned = None;
         let mut dispute = Dispute::default();
-        let (started, mut is_eager) = (tokio::time::Instant::now(), false);
+        let (started, mut is_eager) = (Instant::now(), false);
+        let mut readings = self.agent.own_health().participation();
+        let mut passed = None;
         loop {
-            tokio::select! {
-                () = tokio::time::sleep_until(due) => {}
-                () = self.until_up(&probe), if is_eager => {}
+            // Only a probe ends a run of failures.
+            if self.is_covered && member == self.own.0 && self.agent.answers(&member) {
+                passed = next_pass(&mut readings, due, passed.is_some()).await;
+            } else {
+                tokio::select! {
+                    () = sleep_until(due) => {}
+                    () = self.until_up(&probe), if is_eager => {}
+                }
             }
-            let began = tokio::time::Instant::now();
+            let began = passed.unwrap_or_else(Instant::now);
             let participated = self.participated(&member);
-            let (Examination { reading, warning }, has_answered) = probe.listen(self.timeout).await;
+            let (Examination { reading, warning }, has_answered) = match passed {
+                Some(_) => (Examination { reading: Reading::Up, warning: None }, true),
+                None => probe.listen(self.timeout).await,
+            };
             self.readings.record(&member, reading, warning.is_some(), began.elapsed());
             self.agent.set_probe(&member, reading);
             // Failures lie a whole interval apart, because a suspicion only counts them.
             due = began + self.interval;
             if reading == Reading::Up {
-                due = due.min(timer::next(self.interval));
+                due = due.min(timer::next(self.interval))
+                    + passed.map_or(Duration::ZERO, |_| READ_WITHIN);
                 self.agent.note_pass(&member, began);
             }
             if let Some(standing) = dispute.judge(reading, participated, self.clock.now()) {
@@ -282,6 +317,24 @@ impl Prober {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_prompt_reading_of_a_participant_stands_for_a_probe() {
+        let second = Duration::from_secs(1);
+        for (age, is_replaced, passes, waited) in [
+            (Some(Duration::ZERO), false, true, Duration::ZERO),
+            (Some(READ_WITHIN), false, false, second),
+            (Some(READ_WITHIN), true, false, Duration::ZERO),
+            (None, false, false, second),
+            (None, true, false, Duration::ZERO),
+        ] {
+            let (now, (read, mut readings)) = (Instant::now(), watch::channel(None));
+            read.send_replace(age.map(|age| now - age));
+            let passed = next_pass(&mut readings, now + second, is_replaced).await;
+            assert_eq!((passed.is_some(), now.elapsed()), (passes, waited), "{age:?}");
+            assert_eq!(next_pass(&mut readings, now + second, true).await, None, "it counts once");
+        }
+    }
 
     #[test]
     fn a_probe_is_contradicted_only_by_a_member_that_keeps_participating() {

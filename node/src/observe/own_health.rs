@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::reading;
-use quorate_attest::reading::health::{Health, MemberCondition, cause};
+use quorate_attest::reading::health::{Health, MemberCondition, Peer, cause};
 use quorate_member::probe::Reading;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -31,6 +31,13 @@ pub(crate) enum OwnRead {
     Late,
 }
 
+impl OwnRead {
+    fn peers(&self) -> Option<&[Peer]> {
+        let Self::Running(reading) = self else { return None };
+        Some(&reading.peers)
+    }
+}
+
 /// The newest measurements.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Inputs {
@@ -45,6 +52,8 @@ pub(crate) struct OwnHealth {
     health: watch::Sender<Option<Health>>,
     /// The start of the look that last confirmed `health`.
     looked: watch::Sender<Option<Instant>>,
+    /// The start of the last reading, if the member participated.
+    took_part: watch::Sender<Option<Instant>>,
     ended_by_fault: watch::Sender<bool>,
     /// The time at which a gate last asked for the other shared hosts.
     gate_waited: watch::Sender<Option<Instant>>,
@@ -70,14 +79,23 @@ impl OwnHealth {
         });
     }
 
-    pub(crate) fn set_read(&self, read: OwnRead) {
+    /// Records the result of the reading that `began` then.
+    pub(crate) fn set_read(&self, read: OwnRead, began: Instant) {
         let state = |read: &OwnRead| {
             let OwnRead::Running(it) = read else { return None };
             Some((it.participating, it.serving, it.trouble.clone()))
         };
+        let takes_part = matches!(&read, OwnRead::Running(it) if it.participating == Some(true));
+        self.took_part.send_replace(takes_part.then_some(began));
         self.inputs.send_if_modified(|it| {
-            state(&std::mem::replace(&mut it.read, read)) != state(&it.read)
+            let before = std::mem::replace(&mut it.read, read);
+            state(&before) != state(&it.read) || before.peers() != it.read.peers()
         });
+    }
+
+    /// Returns a watch that changes with each reading. It holds its start, if the member participated.
+    pub(crate) fn participation(&self) -> watch::Receiver<Option<Instant>> {
+        self.took_part.subscribe()
     }
 
     pub(crate) fn inputs(&self) -> watch::Receiver<Inputs> {

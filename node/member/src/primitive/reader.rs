@@ -12,6 +12,8 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, ReadingProblem};
 use quorate_proto::pb::v1::{HostCheck, MemberDescription};
 
+use crate::probe::Probe;
+
 /// The name under which `doctor` reports [`MemberReader::limits`].
 pub const LIMIT: &str = "limit";
 
@@ -168,6 +170,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// Returns how this reader differs from others.
     fn style(&self) -> ReaderStyle {
         ReaderStyle::default()
+    }
+
+    /// Returns whether a reading of a participating member shows that `probe` passes, because it asks the same
+    /// server in the same way. The probe is then not sent as well.
+    fn covers(&self, _probe: &Probe) -> bool {
+        false
     }
 
     /// Reads the running member. It is called once a second, so it must be cheap.

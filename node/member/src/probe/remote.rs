@@ -74,6 +74,11 @@ impl Remote {
         (self.protocol == Protocol::Redis).then_some(&self.server)
     }
 
+    /// Returns the server, if it is an etcd member.
+    pub fn etcd(&self) -> Option<&Server> {
+        (self.protocol == Protocol::Etcd).then_some(&self.server)
+    }
+
     /// Asks the member for its health.
     pub(super) async fn check(
         &self,

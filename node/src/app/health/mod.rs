@@ -25,6 +25,7 @@ use quorate_member::host::last_run::LastRun;
 use quorate_member::host::patience;
 use quorate_member::probe::{Probe, Reading};
 use quorate_member::service::Manager;
+use quorate_platform::timer;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -111,6 +112,7 @@ impl HealthWatch {
     async fn follow(&self) {
         let own = self.adapters.agent().own_health();
         let mut changes = own.inputs();
+        let (mut causes, mut drift) = (self.causes.subscribe(), self.drift.subscribe());
         let mut track = Track::new();
         loop {
             let (began, inputs) = (Instant::now(), changes.borrow_and_update().clone());
@@ -118,14 +120,27 @@ impl HealthWatch {
                 let health = Box::pin(self.look(&mut track, probed, &inputs)).await;
                 own.publish(health, began);
             }
+            // The digests of a chain change with each block.
+            let works = own.condition() == Some(MemberCondition::Participating)
+                && self.adapters.chain().is_none();
             let is_settled = own.get().is_some_and(|it| {
                 let passes_probe = inputs.probed.is_some_and(|it| it.reading == Reading::Up);
                 (it.condition == MemberCondition::Stopped
-                    || it.condition == MemberCondition::Alive && passes_probe)
+                    || (works || it.condition == MemberCondition::Alive) && passes_probe)
                     && self.clock.now().since(it.since) >= SETTLED_AFTER
             });
-            let pause = if is_settled { SETTLED_EVERY } else { LOOK_EVERY };
-            drop(tokio::time::timeout(pause, changes.changed()).await);
+            if !is_settled {
+                drop(tokio::time::timeout(LOOK_EVERY, changes.changed()).await);
+                continue;
+            }
+            tokio::select! {
+                () = timer::pause(SETTLED_EVERY) => {}
+                Ok(()) = changes.changed() => {}
+                Ok(()) = causes.changed(), if works => {}
+                Ok(()) = drift.changed(), if works => {}
+            }
+            // The member showed life until now, so the rest must not count towards a hang.
+            track.renew_life();
         }
     }
 

@@ -63,6 +63,11 @@ impl Track {
         }
     }
 
+    /// Restarts the time towards a hang.
+    pub(super) fn renew_life(&mut self) {
+        self.last_life = self.last_life.max(Instant::now());
+    }
+
     /// Returns whether the member has shown no life for `limit`. The limit grows with the host's load, so
     /// the finding stands until the next sign of life. Otherwise the agent could refuse its own proposal.
     pub(super) fn is_overdue(&mut self, limit: Duration) -> bool {

@@ -132,12 +132,13 @@ impl Poller {
             if doubt.drops(&attempt, pace::starved_since(began)) {
                 continue;
             }
-            self.adapters.agent().own_health().set_read(match &attempt {
+            let read = match &attempt {
                 Attempt::Running(reading) => OwnRead::Running(Box::new(reading.clone())),
                 Attempt::Failed { why: None, .. } => OwnRead::Unknown,
                 Attempt::Failed { .. } if began.elapsed() >= self.deadline / 2 => OwnRead::Late,
                 Attempt::Failed { .. } | Attempt::Disk(_) => OwnRead::Failed,
-            });
+            };
+            self.adapters.agent().own_health().set_read(read, began);
             // This reading may have changed it, as when a primary has deleted all its data.
             self.memory.send_modify(|it| it.set_replication(self.replication(history)));
             // Such a reader still tells an empty disk, so this one holds data.

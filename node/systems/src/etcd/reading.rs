@@ -15,6 +15,7 @@ use quorate_attest::reading::data::LogStart;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Fork, Reading, Role};
 use quorate_member::primitive::{DiskError, DiskRead, FileGroup, MemberReader, Preflight, Symptom};
+use quorate_member::probe::Probe;
 use quorate_proto::foreign::etcd::StatusResponse;
 use quorate_proto::pb::v1::{HostCheck, MemberDescription};
 use tokio::time::Instant;
@@ -43,6 +44,10 @@ pub(super) fn history(id: u64) -> Option<Word> {
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl MemberReader for EtcdAdapter {
+    fn covers(&self, probe: &Probe) -> bool {
+        matches!(probe, Probe::Remote(remote) if remote.etcd() == Some(&self.own.server))
+    }
+
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let end = Instant::now() + deadline.mul_f32(0.9);
         self.store.scrub.keep_up(&self.store.path);
