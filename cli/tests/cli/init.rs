@@ -109,6 +109,19 @@ fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_file_keeps
 }
 
 #[test]
+fn folders_that_begin_watched_leave_their_mode_to_system_arm_and_have_the_system_file() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let prod = directory.path().join("prod");
+    let init = ["init", text(&prod), "--network=q.org", "--cluster=kv", "--system=consul"];
+    quorate(&[&init[..], &["--members", MEMBERS, "--watch"]].concat()).good();
+    let read = |name| fs::read_to_string(prod.join(name)).expect(name);
+    let file: toml::Table = read("quorate.toml").parse().expect("TOML");
+    assert_eq!(file["cluster"]["kv"].get("armed"), None);
+    assert_eq!(file["cluster"]["kv"]["system"].as_str(), Some("consul"));
+    assert_eq!(read("cluster-kv.system.toml"), read("agent-n1/system-file.toml"));
+}
+
+#[test]
 fn a_users_own_command_goes_behind_the_gate_which_learns_its_data_directory() {
     let own = ["--command", "etcd --config-file /srv/{member}.yaml"];
     let (said, config) = configured("etcd", &own);

@@ -51,12 +51,17 @@ impl View for FileView {
     }
 }
 
-/// Returns the name and the text of the system file's copy, unless it is a shipped one.
-fn own_system(args: &Guarding) -> Option<(String, &str)> {
-    let file = args.guarded.system_file.as_deref()?;
-    let shipped = SystemFile::shipped(&file.name).and_then(Result::ok);
-    let is_shipped = shipped.is_some_and(|it| it.text == file.text);
-    (!is_shipped).then(|| (format!("cluster-{}.system.toml", args.guarded.cluster), &*file.text))
+fn system_copy(args: &Guarding) -> String {
+    format!("cluster-{}.system.toml", args.guarded.cluster)
+}
+
+/// Returns whether the deployment's file must name the copy. A shipped file is named as such, so that a new host
+/// needs no second file.
+fn has_own_system(args: &Guarding) -> bool {
+    args.guarded.system_file.as_deref().is_some_and(|file| {
+        let shipped = SystemFile::shipped(&file.name).and_then(Result::ok);
+        shipped.is_none_or(|it| it.text != file.text)
+    })
 }
 
 /// Describes `deployment`. The operators' keys are read from `folders`, if `init` has made them there.
@@ -93,8 +98,13 @@ pub(super) fn sketch(
     hosts.iter().for_each(|host| sketch.add_host(host));
     // The copies in the operators' folders must find the playbooks too.
     let mut cluster = args.guarded.table(folders.is_none().then_some(args.dir.as_path()))?;
-    cluster.extend(own_system(args).map(|(name, _)| ("system".to_owned(), name.into())));
-    cluster.insert("armed".to_owned(), (!args.common.watch).into());
+    if has_own_system(args) {
+        cluster.insert("system".to_owned(), system_copy(args).into());
+    }
+    // The hosts of such folders are armed by `system arm`. After that, `armed = false` would ask to disarm them.
+    if folders.is_none() || !args.common.watch {
+        cluster.insert("armed".to_owned(), (!args.common.watch).into());
+    }
     sketch.add(&["cluster", deployment.cluster.as_str()], cluster);
     if let Some(faults) = args.common.faults {
         sketch.add(&["charter"], Table::from_iter([("faults".to_owned(), faults.into())]));
@@ -103,11 +113,11 @@ pub(super) fn sketch(
     Ok(sketch)
 }
 
-/// Puts the system file that the deployment's file names into `directory`.
+/// Puts a copy of the system file into `directory`.
 pub(super) fn copy_system(args: &Guarding, directory: &Path) -> Result<(), Failure> {
-    let Some((name, text)) = own_system(args) else { return Ok(()) };
-    let path = directory.join(name);
-    if files::read_edited(&path).is_ok_and(|it| it == text) {
+    let Some(SystemFile { text, .. }) = args.guarded.system_file.as_deref() else { return Ok(()) };
+    let path = directory.join(system_copy(args));
+    if files::read_edited(&path).is_ok_and(|it| it == *text) {
         return Ok(());
     }
     std::fs::create_dir_all(directory).map_err(|error| Failure::file(directory, error))?;
@@ -131,7 +141,9 @@ pub(super) fn run(
         return Err(Failure::exists(&seat.directory, "belongs to a deployment of this network")
             .help("write its file with `quorate apply --export`, or choose another --network"));
     }
-    copy_system(args, &args.dir)?;
+    if has_own_system(args) {
+        copy_system(args, &args.dir)?;
+    }
     let mut changed = sketch(args, deployment, None)?.create(&path)?;
     let mut file = DeploymentFile::read(&path)?;
     if !seat.config().exists() {
