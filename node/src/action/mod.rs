@@ -73,6 +73,59 @@ impl Prepared {
     }
 }
 
+/// An action that an adapter is asked to assess.
+#[derive(Debug, Clone, Copy)]
+pub struct Case<'a> {
+    /// The action.
+    pub action: &'a Action,
+    /// The plan that is voted on.
+    pub plan: &'a Plan,
+    /// The time for each measurement.
+    pub deadline: Duration,
+    /// Why the adapter is asked. Most adapters measure the same for every purpose.
+    pub purpose: Purpose,
+}
+
+/// The reason for an assessment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Only the witness and the preconditions are needed.
+    Prepare,
+    /// Voters need to know whether the action can be finished and verified. The witness is not used.
+    Preflight,
+    /// The executor prepares the action, and also needs to know the data that it keeps.
+    Execute,
+}
+
+/// An adapter's measurement of a [`Case`].
+#[derive(Debug, Clone, Default)]
+pub struct Assessment {
+    /// The target's state before the action.
+    pub witness: Witness,
+    /// The preconditions, and whatever else the purpose calls for.
+    pub preflight: Preflight,
+    /// Whether `preflight` states the data that the action keeps, which spares the executor a second measurement.
+    pub has_forecast: bool,
+}
+
+impl Assessment {
+    /// Returns an assessment that has only a witness and preconditions.
+    pub fn new(witness: Witness, preconditions: Vec<Precondition>) -> Self {
+        (witness, Preflight::new(preconditions)).into()
+    }
+
+    pub(crate) fn prepared(self, Case { action, plan, .. }: Case<'_>) -> Prepared {
+        let (witness, preconditions) = (self.witness, self.preflight.preconditions);
+        Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions }
+    }
+}
+
+impl From<(Witness, Preflight)> for Assessment {
+    fn from((witness, preflight): (Witness, Preflight)) -> Self {
+        Self { witness, preflight, has_forecast: false }
+    }
+}
+
 /// The authority and the deadlines under which an action is executed.
 #[derive(Debug, Clone)]
 pub struct Order {
@@ -306,35 +359,30 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation;
 
     /// Takes the witness and the preconditions. No effect on the target.
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused>;
+
+    /// Returns the action with its witness and its preconditions.
     async fn prepare(
         &self,
         action: &Action,
         plan: &Plan,
         deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused>;
+    ) -> Result<Prepared, PrepareRefused> {
+        let case = Case { action, plan, deadline, purpose: Purpose::Prepare };
+        Ok(self.assess(case).await?.prepared(case))
+    }
 
     /// Measures, before any vote, whether the action can be finished and verified.
-    ///
-    /// It has no effect on the target. The default reports the preconditions of [`prepare`](Self::prepare).
     async fn preflight(
         &self,
         action: &Action,
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let prepared = self.prepare(action, plan, deadline).await?;
-        Ok(Preflight::new(prepared.preconditions))
-    }
-
-    /// Prepares the action for its executor, which also needs the data that the action keeps. An adapter
-    /// that measures both at once returns that part of its [`preflight`](Self::preflight) too.
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        Ok((self.prepare(action, plan, deadline).await?, None))
+        Ok(self
+            .assess(Case { action, plan, deadline, purpose: Purpose::Preflight })
+            .await?
+            .preflight)
     }
 
     /// Executes the action within the order's deadline.

@@ -26,7 +26,9 @@ use super::report::{Outcome, phase_after, summary};
 use super::versions::Versions;
 use super::{Executor, Halt, Settled, VerifiedDecision};
 use crate::action::plan::undo_of;
-use crate::action::{self, Adapter, Armed, Carried, Execution, MeasuredEffect, Prepared, plan_of};
+use crate::action::{
+    self, Adapter, Armed, Carried, Case, Execution, MeasuredEffect, Prepared, Purpose, plan_of,
+};
 use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};
 use crate::state::arming::NOT_ARMED;
@@ -121,31 +123,29 @@ impl Executor {
         }
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
-        let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);
+        let (action, deadline) = (&order.action, self.deadlines.measure);
+        let case = Case { action, plan: &plan, deadline, purpose: Purpose::Execute };
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        let preparing = quorate_platform::resolve::timeout(PREFLIGHT_MAX, preparing);
+        let preparing = quorate_platform::resolve::timeout(PREFLIGHT_MAX, adapter.assess(case));
         let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
-        let (prepared, versions) = futures::future::join(preparing, versions).await;
-        match prepared {
-            Ok(prepared) => {
-                let (mut prepared, measured) = prepared?;
-                prepared.witness = versions.add_to(prepared.witness);
-                if let Some(limit) = self.copy_limit(&*adapter, &order.action).await {
-                    let limit = Measure::Value(limit.as_millis().to_string());
-                    prepared.witness = prepared.witness.with(COPY_MS, limit);
-                }
-                // A rollback must not wait for an upgrade to end.
-                if order.orders == Orders::Action {
-                    versions.check(&order.action, &mut prepared.preconditions);
-                }
-                Box::pin(self.check_cluster(order, &*adapter, (&mut prepared, measured))).await?;
-                prepared.witness = prepared.witness.merged(&self.chain_before_ban(order).await);
-                let needed = Box::pin(self.chain_before_restart(order)).await;
-                prepared.witness = prepared.witness.merged(&needed);
-                Ok(prepared)
-            }
-            Err(_) => Err(waits("the adapter's measurement timed out")),
+        let (found, versions) = futures::future::join(preparing, versions).await;
+        let found = found.map_err(|_| waits("the adapter's measurement timed out"))??;
+        let measured = found.has_forecast.then(|| found.preflight.clone());
+        let mut prepared = found.prepared(case);
+        prepared.witness = versions.add_to(prepared.witness);
+        if let Some(limit) = self.copy_limit(&*adapter, &order.action).await {
+            let limit = Measure::Value(limit.as_millis().to_string());
+            prepared.witness = prepared.witness.with(COPY_MS, limit);
         }
+        // A rollback must not wait for an upgrade to end.
+        if order.orders == Orders::Action {
+            versions.check(&order.action, &mut prepared.preconditions);
+        }
+        Box::pin(self.check_cluster(order, &*adapter, (&mut prepared, measured))).await?;
+        prepared.witness = prepared.witness.merged(&self.chain_before_ban(order).await);
+        let needed = Box::pin(self.chain_before_restart(order)).await;
+        prepared.witness = prepared.witness.merged(&needed);
+        Ok(prepared)
     }
 
     /// fsync `started`, then the effect, then the measurement, then fsync `done` with the report.

@@ -22,7 +22,9 @@ use quorate_member::primitive::{
 use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 
 /// The pause between two verifications.
 const POLL: Duration = Duration::from_millis(500);
@@ -107,23 +109,8 @@ impl<C: Commands> Adapter for Procedure<C> {
         Observation::of(&self.0.check(action, deadline).await.unwrap_or_default().0)
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (witness, Preflight { preconditions, .. }) = self.0.check(action, deadline).await?;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(self.0.check(action, deadline).await?.1)
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        self.0.check(case.action, case.deadline).await.map(Into::into)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -25,7 +25,9 @@ use quorate_member::service::Service;
 use quorate_platform::wait::Wait;
 
 use crate::action::role::Roles;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use crate::observe::agent_state::AgentState;
 use crate::reading::is_formed;
 use crate::state::held::{self, HeldFile};
@@ -224,21 +226,18 @@ impl Adapter for Halts {
         }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, plan, deadline, .. } = case;
         if let Some(modes) = self.instead(action.kind, self.is_halted()) {
-            return modes.prepare(action, plan, deadline).await;
+            let prepared = modes.prepare(action, plan, deadline).await?;
+            return Ok(Assessment::new(prepared.witness, prepared.preconditions));
         }
         self.check_request(action)?;
         let fact =
             if self.is_halted() { "its member is halted" } else { "its member is not halted" };
         let preconditions = vec![Precondition::check("hold", true, fact)];
         let witness = self.witness().await;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -17,13 +17,13 @@ use quorate_member::primitive::operation::{
     Comparison, Examined, Found, Operations, OwnActions, Undo, Watch,
 };
 use quorate_member::primitive::step::{Done, Step, StepError};
-use quorate_member::primitive::{
-    Action, Observation, Precondition, Preflight, PrepareRefused, Witness,
-};
+use quorate_member::primitive::{Action, Observation, Precondition, PrepareRefused, Witness};
 use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 
 /// The most time that is kept after a step's end, in which it can still say why it has failed.
 const MARGIN: Duration = Duration::from_secs(1);
@@ -107,24 +107,10 @@ impl Adapter for OwnProcedure {
         Observation::of(&self.examine(action, None, deadline).await.unwrap_or_default().witness)
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let Examined { witness, preflight, .. } = self.examine(action, None, deadline).await?;
-        let preconditions = preflight.preconditions;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(self.examine(action, None, deadline).await?.preflight)
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Examined { witness, preflight, .. } =
+            self.examine(case.action, None, case.deadline).await?;
+        Ok((witness, preflight).into())
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -9,7 +9,7 @@ use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_member::peers::Peers;
 use quorate_member::primitive::system::System;
-use quorate_member::primitive::{Action, Observation, Preflight, PrepareRefused};
+use quorate_member::primitive::{Action, Observation, PrepareRefused};
 use quorate_member::table::{AdapterConfigError, Table};
 
 use super::ban::BanProcedure;
@@ -19,7 +19,8 @@ use super::operation::OwnProcedure;
 use super::site::AgentSite;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Permits, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
+    Permits, Prepared,
 };
 use crate::observe::agent_state::AgentState;
 
@@ -153,31 +154,8 @@ impl Adapter for SystemAdapter {
         }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        self.of(action.kind)?.prepare(action, plan, deadline).await
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        self.of(action.kind)?.preflight(action, plan, deadline).await
-    }
-
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        self.of(action.kind)?.prepare_to_execute(action, plan, deadline).await
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        self.of(case.action.kind)?.assess(case).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

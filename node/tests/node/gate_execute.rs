@@ -13,9 +13,8 @@ use quorate_member::primitive::witness::Witness;
 use quorate_member::primitive::{
     Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
-use quorate_node::action::plan::Plan;
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::Settled;
@@ -57,22 +56,15 @@ impl Adapter for SurvivorAdapter {
         Observation { signals: std::collections::BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        Ok(Prepared {
-            action: action.clone(),
-            plan: plan.clone(),
-            witness: Witness::default(),
-            preconditions: vec![Precondition {
+    async fn assess(&self, _: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        Ok(Assessment::new(
+            Witness::default(),
+            vec![Precondition {
                 name: "there".into(),
                 held: ConditionResult::Yes,
                 fact: "always".into(),
             }],
-        })
+        ))
     }
 
     async fn execute(&self, _: &Prepared, order: &Order) -> Execution {

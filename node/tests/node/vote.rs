@@ -19,8 +19,9 @@ use quorate_member::host::clock::Clock;
 use quorate_member::primitive::{Action, Observation, PrepareRefused};
 use quorate_member::probe::Reading::{self, Down, Unreachable, Up};
 use quorate_member::probe::detect::{PeerFact, Settings};
-use quorate_node::action::plan::Plan;
-use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use quorate_node::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use quorate_node::adapters::{Adapters, EvidenceCheck};
 use quorate_node::config::Automation;
 use quorate_node::journal::{Accused, JournalHandle};
@@ -320,7 +321,7 @@ impl Adapter for HangingAdapter {
         std::future::pending().await
     }
 
-    async fn prepare(&self, _: &Action, _: &Plan, _: Duration) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, _: Case<'_>) -> Result<Assessment, PrepareRefused> {
         self.0.notify_one();
         std::future::pending().await
     }

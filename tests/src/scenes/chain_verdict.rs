@@ -17,7 +17,7 @@ use quorate_member::primitive::{
 };
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
 };
 use quorate_node::execute::Settled;
 
@@ -135,16 +135,10 @@ impl Adapter for FakeChain {
         Observation { signals: std::collections::BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, _: Case<'_>) -> Result<Assessment, PrepareRefused> {
         let (name, fact) = ("ready".to_owned(), "always".to_owned());
         let preconditions = vec![Precondition { name, held: ConditionResult::Yes, fact }];
-        let (action, plan) = (action.clone(), plan.clone());
-        Ok(Prepared { action, plan, witness: Witness::default(), preconditions })
+        Ok(Assessment::new(Witness::default(), preconditions))
     }
 
     async fn execute(&self, _: &Prepared, _: &Order) -> Execution {

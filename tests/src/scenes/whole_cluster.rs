@@ -21,7 +21,7 @@ use quorate_member::probe;
 use quorate_member::probe::detect::PeerFact;
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
+    Adapter, Assessment, Description, Execution, MeasuredEffect, Order, Prepared,
 };
 use quorate_node::execute::Settled;
 use quorate_node::execute::report::Outcome;
@@ -233,31 +233,14 @@ impl Adapter for ClaimsSuccess {
         Observation { signals: std::collections::BTreeMap::new() }
     }
 
-    async fn prepare(
+    async fn assess(
         &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+        _: quorate_node::action::Case<'_>,
+    ) -> Result<Assessment, PrepareRefused> {
         let (name, fact) = ("ready".to_owned(), "always".to_owned());
         let preconditions = vec![Precondition { name, held: ConditionResult::Yes, fact }];
-        Ok(Prepared {
-            action: action.clone(),
-            plan: plan.clone(),
-            witness: Witness::default(),
-            preconditions,
-        })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        limit: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        let mut preflight = Preflight::new(self.prepare(action, plan, limit).await?.preconditions);
-        preflight.kept.clone_from(&self.kept);
-        Ok(preflight)
+        let preflight = Preflight { kept: self.kept.clone(), ..Preflight::new(preconditions) };
+        Ok((Witness::default(), preflight).into())
     }
 
     async fn execute(&self, _: &Prepared, order: &Order) -> Execution {

@@ -16,9 +16,10 @@ use quorate_member::primitive::witness::{Measure, Witness};
 use quorate_member::primitive::{
     Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
-use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
-use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use quorate_node::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use tokio::sync::Mutex;
 
 use crate::seed::Seed;
@@ -146,25 +147,15 @@ impl Adapter for GuardedSystem {
         Observation { signals: BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
         self.pause(100).await;
-        let held = if self.luck(action, 12).await == 0 {
+        let held = if self.luck(case.action, 12).await == 0 {
             ConditionResult::No
         } else {
             ConditionResult::Yes
         };
         let needed = Precondition { name: "needed".into(), held, fact: "as it looks".into() };
-        Ok(Prepared {
-            action: action.clone(),
-            plan: plan.clone(),
-            witness: self.measured(action).await,
-            preconditions: vec![needed],
-        })
+        Ok(Assessment::new(self.measured(case.action).await, vec![needed]))
     }
 
     fn roles(&self) -> Roles<'_> {

@@ -31,7 +31,9 @@ use tokio::sync::watch;
 use self::addresses::Peer;
 use self::change::Goal;
 use crate::action::role::{Bans, Roles};
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 
 /// The procedure that bans and unbans peers.
 #[derive(Debug)]
@@ -187,19 +189,15 @@ impl Adapter for BanProcedure {
         seen
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, .. } = case;
         let (entries, now, measured) = self.measure(action, deadline).await?;
         let mut preconditions = vec![measured];
         if self.wanted(action)? != Wanted::Free {
             preconditions.extend(ban_conditions(&entries, &now));
         }
         let witness = witness::write(&self.system.naming, &entries, &now);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

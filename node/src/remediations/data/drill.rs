@@ -14,7 +14,8 @@ use quorate_member::primitive::{
 
 use super::{Backup, Backups, Progress};
 use crate::action::{
-    Adapter, Description, Execution, Interruption, MeasuredEffect, Order, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, Interruption, MeasuredEffect, Order,
+    Prepared,
 };
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Drill]);
@@ -66,14 +67,9 @@ impl Adapter for TestRestore {
         Observation::of(&Witness::default())
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let Some(member) = action.target.as_str().strip_prefix("member:") else {
-            return Err(action.refuse_target("expected member:NAME"));
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Some(member) = case.action.target.as_str().strip_prefix("member:") else {
+            return Err(case.action.refuse_target("expected member:NAME"));
         };
         let all = self.backups.list().await.map_err(PrepareRefused::no_witness)?;
         let latest = self.backups.latest().await.map_err(PrepareRefused::no_witness)?;
@@ -86,7 +82,7 @@ impl Adapter for TestRestore {
         let mut preconditions = vec![Precondition::of(BACKUP, exists)];
         preconditions.extend(unchecked.map(|why| Precondition::of("check", Err(why.to_owned()))));
         let witness = witness(backup);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

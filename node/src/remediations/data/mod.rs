@@ -52,8 +52,8 @@ use quorate_attest::remediation::Kind;
 use quorate_member::peers::Peers;
 use quorate_member::primitive::cluster::ClusterView;
 use quorate_member::primitive::{
-    Action, DiskError, DiskRead, FileGroup, Measure, MemberReader, Observation, Preflight,
-    PrepareRefused, ReaderStyle, Symptom, Witness,
+    Action, DiskError, DiskRead, FileGroup, Measure, MemberReader, Observation, PrepareRefused,
+    ReaderStyle, Symptom, Witness,
 };
 use quorate_member::probe::Probe;
 use quorate_member::service::Service;
@@ -75,7 +75,8 @@ pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
+    Prepared, Purpose,
 };
 use crate::remediations::site::AgentSite;
 
@@ -142,24 +143,9 @@ impl Adapter for Data {
         Observation::of(&Witness::default().with("position", measure(position)))
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (witness, found) = Box::pin(self.examine(action, deadline, false)).await?;
-        let preconditions = found.preconditions;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(Box::pin(self.examine(action, deadline, true)).await?.1)
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let is_thorough = case.purpose == Purpose::Preflight;
+        Box::pin(self.examine(case.action, case.deadline, is_thorough)).await.map(Into::into)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_member::host::{GateConfig, ProcessConfig, Supervisor};
+use quorate_member::primitive::Preflight;
 use quorate_member::probe::ProbeConfig;
 use quorate_member::site::Site;
 use tokio_util::sync::CancellationToken;

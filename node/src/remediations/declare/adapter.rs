@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_member::host::disk_lock::DiskLock;
 use quorate_member::primitive::alone::{Attempt, Depth, Occasion, restores};
 use quorate_member::primitive::system::Survival;
-use quorate_member::primitive::{Action, Observation, Preflight, PrepareRefused};
+use quorate_member::primitive::{Action, Observation, PrepareRefused};
 
 use super::old_data::OldData;
 use super::reseat::is_reseat;
@@ -17,7 +17,8 @@ use super::restore::Restores;
 use super::survivor::Survivor;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, PermitOffers, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
+    Prepared, Purpose,
 };
 use crate::observe::agent_state::AgentState;
 use crate::remediations::data::Directory;
@@ -89,37 +90,14 @@ impl Adapter for Declaration {
         )
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        Ok(self.prepare_to_execute(action, plan, deadline).await?.0)
-    }
-
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, purpose, .. } = case;
+        let occasion =
+            if purpose == Purpose::Preflight { Occasion::Preflight } else { Occasion::Prepare };
         let survivor = self.examiner(action, deadline);
-        let (witness, preflight) = survivor.examine(action, Occasion::Prepare, deadline).await?;
-        let (action, plan) = (action.clone(), plan.clone());
-        let preconditions = preflight.preconditions.clone();
+        let (witness, preflight) = survivor.examine(action, occasion, deadline).await?;
         // Some systems read the kept data only for a preflight.
-        let preflight = Some(preflight).filter(|it| it.kept.is_some());
-        Ok((Prepared { action, plan, witness, preconditions }, preflight))
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(self.examiner(action, deadline).examine(action, Occasion::Preflight, deadline).await?.1)
+        Ok(Assessment { witness, has_forecast: preflight.kept.is_some(), preflight })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -10,11 +10,11 @@ use async_trait::async_trait;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::failover::GATE_PARAM;
-use quorate_member::primitive::{Action, Observation, Parameters, Preflight, PrepareRefused};
+use quorate_member::primitive::{Action, Observation, Parameters, PrepareRefused};
 
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared, fencing,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared, fencing,
 };
 use crate::observe::agent_state::AgentState;
 
@@ -65,22 +65,8 @@ impl Adapter for FenceBeside {
         self.of(action).probe(action, deadline).await
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        self.of(action).prepare(action, plan, deadline).await
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        self.of(action).preflight(action, plan, deadline).await
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        self.of(case.action).assess(case).await
     }
 
     fn device_time(&self, action: &Action) -> Duration {

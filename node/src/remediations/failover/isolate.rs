@@ -28,7 +28,9 @@ use super::fence::{Fence, POLL};
 use super::group::{at_risk, can_demote, can_start, serves};
 use super::survey::ReplicationSurvey;
 use crate::action::fencing::{self, ATTEST_PARAM};
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared, Purpose,
+};
 use crate::log::trust::Succession;
 use crate::remediations::data::estimate;
 use crate::remediations::declare::check_copy_param;
@@ -348,39 +350,26 @@ impl Adapter for Isolate {
     }
 
     /// Observers call this too, so it leaves out what only the executor needs.
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let member = self.member(action)?;
-        let condition = if action.kind == Kind::IsolateMember {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let member = self.member(case.action)?;
+        let condition = if case.action.kind == Kind::IsolateMember {
             self.fence.gates_hold(std::slice::from_ref(&member))
         } else {
             let isolation = self.fence.isolation(&member);
             let fact = isolation.map(|it| format!("decision {} closed its gate", it.decision));
             Precondition::of("isolated", fact.ok_or_else(|| format!("{member} is not isolated")))
         };
-        let (witness, preconditions) = (self.measure(&member).await, vec![condition]);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        let mut found = Preflight::new(self.prepare(action, plan, deadline).await?.preconditions);
-        let means = self.can_execute(action, &self.member(action)?).await;
-        if means.is_ok()
-            && let Err(why) = Box::pin(self.forecast(action, &mut found)).await
-        {
-            found.preconditions.push(Precondition::of("last-copy", Err(why)));
+        let (witness, mut found) = (self.measure(&member).await, Preflight::new(vec![condition]));
+        if case.purpose == Purpose::Preflight {
+            let means = self.can_execute(case.action, &member).await;
+            if means.is_ok()
+                && let Err(why) = Box::pin(self.forecast(case.action, &mut found)).await
+            {
+                found.preconditions.push(Precondition::of("last-copy", Err(why)));
+            }
+            found.preconditions.push(Precondition::of("means", means));
         }
-        found.preconditions.push(Precondition::of("means", means));
-        Ok(found)
+        Ok((witness, found).into())
     }
 
     fn copies(&self, kind: Kind) -> bool {

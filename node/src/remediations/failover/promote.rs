@@ -26,7 +26,9 @@ use super::group::{serves, unblock, warnings};
 use super::loss;
 use super::survey::ReplicationSurvey;
 use crate::action::role::Roles;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared, Purpose,
+};
 use crate::log::trust::Succession;
 
 /// The witness's greatest position among the standbys.
@@ -216,7 +218,7 @@ impl Promote {
         &self,
         action: &Action,
         deadline: Duration,
-    ) -> Result<(Vec<Precondition>, ReplicationSurvey), PrepareRefused> {
+    ) -> Result<(Preflight, ReplicationSurvey), PrepareRefused> {
         let lost = self.lost(action)?;
         // A lost region may still answer here; the operators have decided to give it up.
         let probed = if action.kind == Kind::Failover { lost.as_slice() } else { &[] };
@@ -243,7 +245,7 @@ impl Promote {
             Precondition::of("fence", self.has_fences(&lost)),
             Precondition::of("successor", next.map(|next| format!("{next} is next"))),
         ];
-        Ok((preconditions, survey))
+        Ok((Preflight::new(preconditions), survey))
     }
 
     /// Examines the action, and measures the data that it keeps.
@@ -256,8 +258,7 @@ impl Promote {
         // The executor computes the loss from the readings that it fetches after this.
         let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
         // A standby without a primary may need dozens of requests to find the end of its log.
-        let (preconditions, mut survey) = self.examine(action, deadline.max(ASK)).await?;
-        let mut preflight = Preflight::new(preconditions);
+        let (mut preflight, mut survey) = self.examine(action, deadline.max(ASK)).await?;
         preflight.keeper = self.successor(action, &lost, &survey).ok();
         if let Some(next) = &preflight.keeper {
             survey.catch_up(&self.group, next).await;
@@ -266,6 +267,31 @@ impl Promote {
         // It starts to write only after the fence, so it is no second writer.
         preflight.kept.iter_mut().for_each(|kept| kept.role = Some(Role::Follower));
         (preflight.position, preflight.members) = (survey.furthest(), survey.readings());
+        Ok((preflight, survey))
+    }
+
+    /// Adds to the forecast what voters should know: the state of the devices, and warnings.
+    async fn advise(
+        &self,
+        action: &Action,
+        deadline: Duration,
+    ) -> Result<(Preflight, ReplicationSurvey), PrepareRefused> {
+        let lost = self.lost(action)?;
+        let (mut preflight, survey) = self.forecast(action, deadline).await?;
+        let works = preflight.preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
+        for member in &lost {
+            let can_fence = self.fence.can_fence(member).await;
+            preflight.preconditions.push(Precondition::of("device", can_fence));
+        }
+        let Some(next) = preflight.keeper.clone() else { return Ok((preflight, survey)) };
+        if survey.standbys().contains(&&next) {
+            let primary = lost.first().filter(|_| works);
+            preflight.warnings = warnings(&self.group, &survey, (primary, &next), deadline).await;
+        }
+        // While the primary is down, no standby replicates.
+        for (member, reading) in preflight.members.iter().filter(|_| works) {
+            preflight.warnings.extend(reading.problem.iter().map(|why| format!("{member}: {why}")));
+        }
         Ok((preflight, survey))
     }
 
@@ -314,16 +340,6 @@ impl Promote {
     }
 }
 
-fn prepared(
-    (action, plan): (&Action, &Plan),
-    preconditions: Vec<Precondition>,
-    survey: &ReplicationSurvey,
-) -> Prepared {
-    let furthest = survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
-    let witness = survey.witness().with(POSITION, furthest);
-    Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions }
-}
-
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl Adapter for Promote {
@@ -362,49 +378,17 @@ impl Adapter for Promote {
         Observation { signals }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (preconditions, survey) = self.examine(action, deadline).await?;
-        Ok(prepared((action, plan), preconditions, &survey))
-    }
-
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        let (preflight, survey) = self.forecast(action, deadline).await?;
-        Ok((prepared((action, plan), preflight.preconditions.clone(), &survey), Some(preflight)))
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        let lost = self.lost(action)?;
-        let (mut preflight, survey) = self.forecast(action, deadline).await?;
-        let works = preflight.preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
-        for member in &lost {
-            let can_fence = self.fence.can_fence(member).await;
-            preflight.preconditions.push(Precondition::of("device", can_fence));
-        }
-        let Some(next) = preflight.keeper.clone() else { return Ok(preflight) };
-        if survey.standbys().contains(&&next) {
-            let primary = lost.first().filter(|_| works);
-            preflight.warnings = warnings(&self.group, &survey, (primary, &next), deadline).await;
-        }
-        // While the primary is down, no standby replicates.
-        for (member, reading) in preflight.members.iter().filter(|_| works) {
-            preflight.warnings.extend(reading.problem.iter().map(|why| format!("{member}: {why}")));
-        }
-        Ok(preflight)
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, purpose, .. } = case;
+        let (preflight, survey) = match purpose {
+            Purpose::Prepare => self.examine(action, deadline).await?,
+            Purpose::Execute => self.forecast(action, deadline).await?,
+            Purpose::Preflight => self.advise(action, deadline).await?,
+        };
+        let furthest =
+            survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
+        let witness = survey.witness().with(POSITION, furthest);
+        Ok(Assessment { witness, preflight, has_forecast: purpose != Purpose::Prepare })
     }
 
     fn device_time(&self, action: &Action) -> Duration {

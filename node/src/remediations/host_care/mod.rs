@@ -34,7 +34,9 @@ use serde::Deserialize;
 
 use self::member::Member;
 use self::trial::Trial;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use crate::remediations::named::{OwnTargets, check_name, choose};
 use crate::remediations::restart::judge::RestartJudge;
 use crate::remediations::site::AgentSite;
@@ -299,12 +301,8 @@ impl Adapter for HostCare {
         Observation::of(&measured.unwrap_or_default().0)
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, .. } = case;
         let remedy = self.remedy(action)?;
         // A vote has `deadline` in all, and a member that hangs must not use it up.
         let each = deadline / 3;
@@ -316,7 +314,7 @@ impl Adapter for HostCare {
             let is_over = trial::is_over(file).map(|()| "no undo is pending".to_owned());
             preconditions.push(Precondition::of("no-undo-pending", is_over));
         }
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn is_needed(&self, action: &Action, deadline: Duration) -> Result<(), String> {

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use quorate_attest::declaration::CONTENTS;
 use quorate_member::membership::{Membership, OldData, Survey};
-use quorate_member::primitive::{
-    Action, ConditionResult, Measure, Precondition, Preflight, Witness,
-};
+use quorate_member::primitive::{Action, ConditionResult, Measure, Precondition, Witness};
 
 use super::Rejoin;
 use super::old_data::check_room;
 use super::place::{empty_place_conditions, place_conditions, seat_conditions, with_marker};
+use crate::action::{Assessment, Case, Purpose};
 
 /// The witness's name for the ids that the member had before.
 const OLD_ID: &str = "old-id";
@@ -60,25 +59,22 @@ impl Rejoin {
         (survey, system)
     }
 
-    pub(super) async fn prepare(
+    pub(super) async fn assess(
         &self,
-        action: &Action,
-        each: Duration,
-    ) -> (Witness, Vec<Precondition>) {
-        let (survey, _) = self.check(action, each).await;
+        Case { action, deadline, purpose, .. }: Case<'_>,
+    ) -> Assessment {
+        let (mut survey, _) = self.check(action, deadline).await;
+        if purpose == Purpose::Preflight {
+            survey.preflight.warnings.splice(0..0, survey.waits.into_iter().map(|wait| wait.fact));
+            survey.preflight.warnings.extend(survey.doubts);
+            return (survey.witness, survey.preflight).into();
+        }
         let conditions = survey.conditions();
         let mut witness = with_marker(survey.witness, &self.gate);
         if !survey.old_ids.is_empty() {
             let ids = Vec::from_iter(survey.old_ids.iter().map(u64::to_string));
             witness = witness.with(OLD_ID, Measure::Value(ids.join(" ")));
         }
-        (witness, conditions)
-    }
-
-    pub(super) async fn preflight(&self, action: &Action, each: Duration) -> Preflight {
-        let Survey { mut preflight, waits, doubts, .. } = self.check(action, each).await.0;
-        preflight.warnings.splice(0..0, waits.into_iter().map(|wait| wait.fact));
-        preflight.warnings.extend(doubts);
-        preflight
+        Assessment::new(witness, conditions)
     }
 }

@@ -32,14 +32,13 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::GateConfig;
 use quorate_member::membership::Joiner;
-use quorate_member::primitive::{
-    Action, Observation, Parameter, Parameters, Preflight, PrepareRefused,
-};
+use quorate_member::primitive::{Action, Observation, Parameter, Parameters, PrepareRefused};
 
 use self::place::empty_place_conditions;
 use super::declare::check_copy_param;
 use crate::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared, plan_of,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
+    plan_of,
 };
 
 const METHOD: &str = "method";
@@ -137,30 +136,15 @@ impl Adapter for ReadmitAdapter {
         Observation::of(&place::measure(&self.gate))
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        self.check(action, plan)?;
-        let (witness, preconditions) = match self.rejoin_of(action) {
-            Some(rejoin) => rejoin.prepare(action, deadline).await,
-            None => (place::measure(&self.gate), empty_place_conditions(&self.gate, action)),
-        };
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, plan, .. } = case;
         self.check(action, plan)?;
         Ok(match self.rejoin_of(action) {
-            Some(rejoin) => rejoin.preflight(action, deadline).await,
-            None => Preflight::new(empty_place_conditions(&self.gate, action)),
+            Some(rejoin) => rejoin.assess(case).await,
+            None => Assessment::new(
+                place::measure(&self.gate),
+                empty_place_conditions(&self.gate, action),
+            ),
         })
     }
 

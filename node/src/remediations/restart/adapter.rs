@@ -12,7 +12,9 @@ use quorate_member::text::list;
 
 use super::Target;
 use crate::action::role::{MemberControl, Roles};
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use crate::observe::agent_state::AgentState;
 
 /// Restarts the member beside this agent, and the services that it depends on.
@@ -80,16 +82,12 @@ impl Adapter for RestartAdapter {
         Observation::of(&look.map(|it| it.witness()).unwrap_or_default())
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, .. } = case;
         let target = self.target(action)?;
         let now = target.look(deadline, deadline).await.map_err(PrepareRefused::no_witness)?;
         let (witness, preconditions) = (now.witness(), vec![target.condition(action, &now)]);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

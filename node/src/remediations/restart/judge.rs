@@ -17,7 +17,9 @@ use quorate_member::primitive::{
 use tokio::time::Instant;
 
 use crate::action::role::Roles;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use crate::remediations::operation::await_effect;
 
 /// The adapter of a system that can tell whether its member works and has its data.
@@ -107,20 +109,14 @@ impl Adapter for JudgedRestart {
         self.restarter.probe(action, deadline).await
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (prepared, examined) = tokio::join!(
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, plan, deadline, .. } = case;
+        let (own, examined) = tokio::join!(
             self.restarter.prepare(action, plan, deadline),
             self.judge.before(action, None, deadline)
         );
-        let (mut prepared, (witness, preconditions)) = (prepared?, examined?);
-        prepared.witness = witness.merged(&prepared.witness);
-        prepared.preconditions.extend(preconditions);
-        Ok(prepared)
+        let (own, (witness, conditions)) = (own?, examined?);
+        Ok(Assessment::new(witness.merged(&own.witness), [own.preconditions, conditions].concat()))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

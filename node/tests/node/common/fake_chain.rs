@@ -10,9 +10,10 @@ use quorate_member::primitive::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
 use quorate_member::primitive::{Action, Observation, PrepareRefused};
-use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
-use quorate_node::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use quorate_node::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use tokio::sync::watch;
 
 use super::stage::Target;
@@ -122,13 +123,8 @@ impl Adapter for FakeChain {
         self.bans.probe(action, deadline).await
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        self.bans.prepare(action, plan, deadline).await
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        self.bans.assess(case).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -17,10 +17,9 @@ use quorate_member::primitive::witness::{Measure, Witness};
 use quorate_member::primitive::{
     Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
-use quorate_node::action::plan::Plan;
 use quorate_node::action::role::{Bans, Roles};
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use quorate_node::adapters::Adapters;
 use quorate_node::execute::record::Records;
@@ -166,17 +165,12 @@ impl Adapter for Target {
         Observation { signals: std::collections::BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
         if self.behaviour == Behaviour::DieInPrepare {
             die();
         }
         if self.behaviour == Behaviour::Foreign {
-            let (target, why) = (action.target.to_string(), "not this one".into());
+            let (target, why) = (case.action.target.to_string(), "not this one".into());
             return Err(PrepareRefused::TargetRefused { target, why });
         }
         if self.behaviour == Behaviour::Blind {
@@ -189,16 +183,10 @@ impl Adapter for Target {
         };
         let condition =
             Precondition { name: "needed".into(), held, fact: format!("{:?}", self.behaviour) };
-        Ok(Prepared {
-            action: action.clone(),
-            plan: plan.clone(),
-            witness: self.measured(),
-            preconditions: if self.behaviour == Behaviour::Unmeasured {
-                vec![]
-            } else {
-                vec![condition]
-            },
-        })
+        Ok(Assessment::new(
+            self.measured(),
+            if self.behaviour == Behaviour::Unmeasured { vec![] } else { vec![condition] },
+        ))
     }
 
     async fn execute(&self, _: &Prepared, order: &Order) -> Execution {

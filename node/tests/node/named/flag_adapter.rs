@@ -13,7 +13,7 @@ use quorate_member::primitive::{
 };
 use quorate_member::probe::{Probe, Reading};
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
 };
 use serde::Deserialize;
 
@@ -71,18 +71,14 @@ impl Adapter for FlagAdapter {
         Observation { signals: signals.collect::<BTreeMap<_, _>>() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        let Case { action, deadline, .. } = case;
         if action.kind != Kind::Quiesce {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
         let witness = self.measure(deadline).await;
         let preconditions = vec![Self::condition(&witness)];
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(Assessment::new(witness, preconditions))
     }
 
     async fn execute(&self, _prepared: &Prepared, order: &Order) -> Execution {

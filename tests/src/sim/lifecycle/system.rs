@@ -15,9 +15,8 @@ use quorate_member::primitive::witness::{Measure, Witness};
 use quorate_member::primitive::{
     Action, ConditionResult, Observation, Precondition, PrepareRefused,
 };
-use quorate_node::action::plan::Plan;
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use tokio::sync::{mpsc, oneshot};
 
@@ -75,19 +74,13 @@ impl Adapter for System {
         Observation { signals: BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (action, plan) = (action.clone(), plan.clone());
+    async fn assess(&self, _: Case<'_>) -> Result<Assessment, PrepareRefused> {
         let needed = Precondition {
             name: "needed".into(),
             held: ConditionResult::Yes,
             fact: "always".into(),
         };
-        Ok(Prepared { action, plan, witness: witness("before"), preconditions: vec![needed] })
+        Ok(Assessment::new(witness("before"), vec![needed]))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

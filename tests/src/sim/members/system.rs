@@ -15,10 +15,9 @@ use quorate_member::primitive::{
     Action, ConditionResult, DiskError, DiskRead, MemberReader, Observation, Precondition,
     PrepareRefused,
 };
-use quorate_node::action::plan::Plan;
 use quorate_node::action::role::Roles;
 use quorate_node::action::{
-    Adapter, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Permits, Prepared,
 };
 use tokio::time::sleep;
 
@@ -84,16 +83,10 @@ impl Adapter for FakeSystem {
         Observation { signals: BTreeMap::new() }
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        _: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (action, plan) = (action.clone(), plan.clone());
+    async fn assess(&self, _: Case<'_>) -> Result<Assessment, PrepareRefused> {
         let (name, fact) = ("needed".into(), "always".into());
         let needed = Precondition { name, held: ConditionResult::Yes, fact };
-        Ok(Prepared { action, plan, witness: witness("before"), preconditions: vec![needed] })
+        Ok(Assessment::new(witness("before"), vec![needed]))
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -38,7 +38,9 @@ use self::document::{
 };
 use crate::action::role::Position;
 use crate::action::role::Roles;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Plan, Prepared};
+use crate::action::{
+    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+};
 use crate::remediations::site::AgentSite;
 
 /// The time limit of a configured program's `prepare`, just under the agent's limit for a whole preflight.
@@ -319,23 +321,8 @@ impl Adapter for ExecAdapter {
         Observation::of(&answered.map(|it| witness_of(it.signals)).unwrap_or_default())
     }
 
-    async fn prepare(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let (witness, Preflight { preconditions, .. }) = self.measure(action, deadline).await?;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
-    async fn preflight(
-        &self,
-        action: &Action,
-        _plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Preflight, PrepareRefused> {
-        Ok(self.measure(action, deadline).await?.1)
+    async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
+        self.measure(case.action, case.deadline).await.map(Into::into)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
