@@ -141,7 +141,18 @@ impl Manager {
         }
     }
 
-    /// Like [`Stoppable::halt`], but kills the member after `grace`.
+    /// Ends the member's processes, and does nothing if there are none. Another program gets about `limit`
+    /// for that. The result is [`Halted::Stopped`] only if the member was seen to run and to end.
+    pub fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted> {
+        match self {
+            // It may save its data as it stops, so it gets all of `stop_grace_ms`.
+            Self::Process(supervisor) => Box::pin(halt_process(supervisor, Duration::MAX)),
+            Self::Unit(unit) => Box::pin(unit.halt(limit)),
+            Self::Commands(commands) => Box::pin(commands.halt(limit)),
+        }
+    }
+
+    /// Like [`Self::halt`], but kills the member after `grace`.
     pub async fn halt_within(&self, grace: Duration, limit: Duration) -> Halted {
         match self {
             Self::Process(supervisor) => Box::pin(halt_process(supervisor, grace)).await,
@@ -157,24 +168,6 @@ impl Manager {
             Self::Unit(unit) => unit.stop(grace, STOP).await.unwrap_or_else(Halted::Runs),
             Self::Process(supervisor) => Box::pin(halt_process(supervisor, grace)).await,
             Self::Commands(_) => self.halt(grace).await,
-        }
-    }
-}
-
-/// What the gate's stopper needs of a service manager.
-pub trait Stoppable: Send + Sync {
-    /// Ends the member's processes, and does nothing if there are none. Another program gets about `limit`
-    /// for that. The result is [`Halted::Stopped`] only if the member was seen to run and to end.
-    fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted>;
-}
-
-impl Stoppable for Manager {
-    fn halt(&self, limit: Duration) -> BoxFuture<'_, Halted> {
-        match self {
-            // It may save its data as it stops, so it gets all of `stop_grace_ms`.
-            Self::Process(supervisor) => Box::pin(halt_process(supervisor, Duration::MAX)),
-            Self::Unit(unit) => Box::pin(unit.halt(limit)),
-            Self::Commands(commands) => Box::pin(commands.halt(limit)),
         }
     }
 }

@@ -16,6 +16,7 @@ pub mod plan;
 pub mod role;
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -33,6 +34,7 @@ use quorate_member::primitive::{
     Action, Observation, PREFLIGHT_MAX, Parameters, Precondition, Preflight, PrepareRefused,
     Witness,
 };
+use quorate_member::table::AdapterConfigError;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
@@ -454,6 +456,9 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         self.verify(prepared, deadline).await
     }
 }
+
+/// The adapter of a table, or why the table is refused.
+pub(crate) type Built = Result<Arc<dyn Adapter>, AdapterConfigError>;
 
 /// Runs the adapter's preflight within [`PREFLIGHT_MAX`]. `deadline` is that of each of its calls. A
 /// survivor whose adapter reports no position there is asked for its current one.

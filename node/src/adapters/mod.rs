@@ -18,7 +18,7 @@ pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach, unknow
 pub use self::set::Adapters;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;
-pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub use crate::remediations::external::exec::{ExecAdapter, UnknownKind};
 pub use crate::remediations::rejoin::ReadmitAdapter;
 pub use crate::remediations::rejoin::place::{replaceable_condition, seat_conditions};
 pub use crate::remediations::restart::adapter::RestartAdapter;

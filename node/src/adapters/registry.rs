@@ -15,7 +15,7 @@ use quorate_member::table::{AdapterConfigError, Table};
 use quorate_systems as systems;
 
 use super::Adapters;
-use crate::action::{Adapter, Permits};
+use crate::action::{Adapter, Built, Permits};
 use crate::observe::agent_state::AgentState;
 use crate::observe::guarded::GuardedSystems;
 use crate::remediations::ban::{self, ban_list, nftables};
@@ -26,7 +26,7 @@ use crate::remediations::site::AgentSite;
 use crate::remediations::{data, host_care, modes, run, system};
 
 /// A function that builds one of the agent's own adapters from its table.
-type Build = fn(&AgentSite<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
+type Build = fn(&AgentSite<'_>, Table) -> Built;
 
 /// The adapters that name no system, by the name of their table.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
@@ -36,8 +36,8 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("failover", failover::build, failover::PARAMETERS),
     ("fence", build_fence, failover::FENCE_PARAMETERS),
     ("host", host_care::build, host_care::PARAMETERS),
-    ("http", http::build, Parameters::UNTOLD),
-    ("jsonrpc", http::build_rpc, Parameters::UNTOLD),
+    ("http", |site, table| http::build(site, table, exec::Caller::Http), Parameters::UNTOLD),
+    ("jsonrpc", |site, table| http::build(site, table, exec::Caller::JsonRpc), Parameters::UNTOLD),
     ("modes", modes::build, modes::PARAMETERS),
     ("nftables", nftables::build, ban::PARAMETERS),
     ("revoke-key", revoke_key::build, revoke_key::PARAMETERS),
@@ -60,17 +60,14 @@ const CAPABILITIES: &[&str] = &[
 ];
 
 /// Builds `[adapter.fence]`, which asks the configured system for its members' roles.
-fn build_fence(site: &AgentSite<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+fn build_fence(site: &AgentSite<'_>, table: Table) -> Built {
     let group = systems::profiles()
         .find_map(|system| Some(system.replication?(site, &table.sibling_table(&system.name)?)));
     failover::build_fence(site, &table, group.transpose()?)
 }
 
 /// Builds the primitives of the system that `table` is named after, and the procedures over them.
-fn build_system(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+fn build_system(site: &AgentSite<'_>, table: Table) -> Built {
     let build = systems::profile(table.name()).and_then(|system| system.adapter);
     let (build, _) = build.ok_or_else(|| table.refuse("name", table.name(), "it is no system"))?;
     system::configured(site, &table, build(site, table.clone())?)

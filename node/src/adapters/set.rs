@@ -444,16 +444,11 @@ pub(super) const BUILT_IN: &str = "process";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
+    use crate::remediations::external::exec::ExecAdapter;
 
     fn exec(kinds: &[Kind]) -> Arc<dyn Adapter> {
-        let config = ExecConfig {
-            command: vec!["/bin/true".into()],
-            kinds: kinds.iter().map(|kind| kind.as_str().to_owned()).collect(),
-            directory: None,
-            finds: Vec::new(),
-        };
-        Arc::new(ExecAdapter::new(config).unwrap())
+        let kinds = Vec::from_iter(kinds.iter().map(|kind| kind.as_str().to_owned()));
+        Arc::new(ExecAdapter::new(vec!["/bin/true".into()], &kinds).unwrap())
     }
 
     #[test]

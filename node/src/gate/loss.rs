@@ -3,8 +3,8 @@
 //! The agent answers it, because it also has the other agents' readings and knows what a vote has
 //! accepted. Without an agent, the gate asks the members itself.
 
+use std::io;
 use std::time::Duration;
-use std::{fmt, io};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
@@ -37,7 +37,8 @@ const READ_MAX: Duration = Duration::from_secs(2);
 const FETCH_MAX: Duration = Duration::from_secs(1);
 
 /// The refusal of a start or a stop.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{check}: {fact}")]
 pub struct HeldBack {
     /// The name of the check that has failed.
     pub check: String,
@@ -47,12 +48,6 @@ pub struct HeldBack {
     pub cure: String,
     /// The command with which operators give the data up, if a vote can.
     pub vote: Option<String>,
-}
-
-impl fmt::Display for HeldBack {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}: {}", self.check, self.fact)
-    }
 }
 
 impl HeldBack {

@@ -5,7 +5,6 @@
 //! it. The log refuses `ttl-ms` on these kinds, and its undo would need the agent and a quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -16,11 +15,11 @@ use quorate_member::host::program::Program;
 use quorate_member::primitive::{
     Action, Measure, Parameter, Parameters, Precondition, Preflight, PrepareRefused, Witness,
 };
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use quorate_platform::wait::Wait;
 use serde::Deserialize;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use crate::action::{Built, Description, Execution, MeasuredEffect, Order, Prepared};
 use crate::remediations::commands::{self, Checked, Commands};
 use crate::remediations::named::{OwnTargets, check_name, choose};
 use crate::remediations::site::AgentSite;
@@ -87,10 +86,7 @@ struct Modes {
     own: OwnTargets,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     let mut modes = BTreeMap::new();
     for (name, config) in table.clone().read::<BTreeMap<String, ModeTable>>()? {
         check_name(&table, &name)?;

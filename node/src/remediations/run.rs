@@ -10,7 +10,6 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -29,7 +28,7 @@ use serde::Deserialize;
 use super::commands::{self, Checked, Commands, checked};
 use super::named::check_name;
 use super::site::AgentSite;
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use crate::action::{Built, Description, Execution, MeasuredEffect, Order, Prepared};
 
 /// The log's rules check its parameters.
 pub(crate) const PARAMETERS: Parameters =
@@ -77,10 +76,7 @@ struct Scripts {
     turn: Duration,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     let mut by_name = BTreeMap::new();
     for (name, config) in table.clone().read::<BTreeMap<String, ScriptTable>>()? {
         check_name(&table, &name)?;

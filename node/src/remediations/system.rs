@@ -10,7 +10,7 @@ use quorate_attest::remediation::Kind;
 use quorate_member::peers::Peers;
 use quorate_member::primitive::system::System;
 use quorate_member::primitive::{Action, Observation, PrepareRefused};
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 
 use super::ban::BanProcedure;
 use super::declare::{Declaration, Restores};
@@ -19,7 +19,7 @@ use super::operation::OwnProcedure;
 use super::site::AgentSite;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
+    Adapter, Assessment, Built, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
     Permits, Prepared,
 };
 use crate::observe::agent_state::AgentState;
@@ -31,11 +31,7 @@ struct SystemAdapter {
 }
 
 /// Returns the adapter of the system of `table`: the procedure for each group of primitives that it has.
-pub(crate) fn configured(
-    site: &AgentSite<'_>,
-    table: &Table,
-    mut system: System,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn configured(site: &AgentSite<'_>, table: &Table, mut system: System) -> Built {
     let restores = system.alone.as_ref().is_some_and(|it| it.settings.restored_log_bytes.is_some());
     let snapshots = system.snapshots.clone();
     let restores =
@@ -129,19 +125,20 @@ impl Adapter for SystemAdapter {
         let system = &self.system;
         let own = Roles {
             cluster: system.cluster.as_deref(),
-            member: None,
+
             detector: system.detector.as_deref(),
-            bans: None,
+
             reader: system.reader.as_deref(),
             starts: system.starts.as_deref(),
             chain: system.chain.as_deref(),
             others: system.others.as_ref(),
-            position: None,
+
             rehearsal: system.rehearsal.as_deref(),
             snapshots: system.snapshots.as_ref(),
             joins: system.joins.clone(),
-            alone: None,
+
             restarts: system.restarts.as_deref(),
+            ..Roles::default()
         };
         self.all().fold(own, |roles, procedure| roles.or(procedure.roles()))
     }

@@ -11,7 +11,7 @@ use quorate_attest::remediation::Kind;
 use quorate_member::primitive::{DiskRead, PrepareRefused};
 use quorate_node::action::plan::plan_of;
 use quorate_node::action::{Adapter, Prepared};
-use quorate_node::adapters::{ExecAdapter, ExecConfig};
+use quorate_node::adapters::ExecAdapter;
 
 use crate::common::adapter::{action_with, configured, order, try_prepare};
 use crate::common::program::{exec, quiesce, script};
@@ -21,10 +21,9 @@ const SOON: Duration = Duration::from_secs(5);
 /// Its word about a peer is an accusation: operators ban, or an adapter that verifies the evidence.
 #[test]
 fn a_program_can_vote_on_its_kinds_except_bans() {
-    let kinds = vec!["ban-peer".into(), "unban-peer".into(), "quiesce".into()];
+    let kinds = ["ban-peer".into(), "unban-peer".into(), "quiesce".into()];
     let command = vec!["/bin/true".into()];
-    let adapter =
-        ExecAdapter::new(ExecConfig { command, kinds, finds: Vec::new(), directory: None });
+    let adapter = ExecAdapter::new(command, &kinds);
     let described = adapter.expect("an adapter").describe();
     assert_eq!(described.kinds, [Kind::BanPeer, Kind::UnbanPeer, Kind::Quiesce]);
     assert_eq!(described.judges, [Kind::UnbanPeer, Kind::Quiesce]);

@@ -43,13 +43,11 @@ const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 #[serde(deny_unknown_fields)]
 pub struct GateConfig {
     /// The member's data directory. Without it, no disk is recognised and no readmission is valid.
-    #[serde(default)]
     pub directory: Option<PathBuf>,
     /// The files in it that hold the system's own ids, relative to it.
     #[serde(default)]
     pub identity_files: Vec<PathBuf>,
     /// This host, as a readmission names it. Defaults to the kernel's host name.
-    #[serde(default)]
     pub host: Option<String>,
 }
 

@@ -64,10 +64,8 @@ pub struct ProcessConfig {
     /// the member or a script wrote.
     pub pid_file: PathBuf,
     /// Working directory of the process.
-    #[serde(default)]
     pub directory: Option<PathBuf>,
     /// The file for its output, which is otherwise discarded.
-    #[serde(default)]
     pub log_file: Option<PathBuf>,
     /// Environment variables added to this agent's.
     #[serde(default)]

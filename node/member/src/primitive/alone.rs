@@ -261,7 +261,7 @@ impl Attempt {
 }
 
 /// A way in which a member falls short of serving its data by itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum Flaw {
     /// It does not answer.
     Silent(String),
@@ -271,13 +271,6 @@ pub enum Flaw {
     Lost(String),
     /// A measurement has failed.
     Unknown(String),
-}
-
-impl fmt::Display for Flaw {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Silent(why) | Self::Unfit(why) | Self::Lost(why) | Self::Unknown(why)) = self;
-        out.write_str(why)
-    }
 }
 
 /// How far a measurement goes to show that the member serves its data by itself.

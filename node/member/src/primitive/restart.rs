@@ -34,7 +34,8 @@ impl Found {
 }
 
 /// The voters of the member's cluster, and how many of the others accept no connection.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
+#[display("{silent} of {all} voters accept no connection")]
 pub struct Voters {
     /// The number of voters.
     pub all: usize,
@@ -64,12 +65,6 @@ impl Voters {
             return Found::Awaited(why);
         }
         Found::Stuck(format!("it runs and waits for a quorum: {self}"))
-    }
-}
-
-impl fmt::Display for Voters {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} of {} voters accept no connection", self.silent, self.all)
     }
 }
 

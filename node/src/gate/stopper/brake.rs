@@ -12,7 +12,7 @@ use quorate_attest::mutant;
 use quorate_member::host::{Found, Supervisor};
 use quorate_member::primitive::{FileGroup, PREFLIGHT_MAX};
 use quorate_member::probe::Probe;
-use quorate_member::service::{Halted, MANAGERS, Manager, Stoppable};
+use quorate_member::service::{Halted, MANAGERS, Manager};
 use quorate_member::stop_check::Remains;
 use quorate_member::systemd_unit::STOP;
 use tokio::sync::{Mutex, watch};
@@ -98,8 +98,8 @@ impl Brake {
 
     /// Returns the manager that stops the member, if this agent has one.
     #[must_use]
-    pub fn manager(&self) -> Option<&dyn Stoppable> {
-        self.remains.manager.as_ref().map(|it| it as &dyn Stoppable)
+    pub fn manager(&self) -> Option<&Manager> {
+        self.remains.manager.as_ref()
     }
 
     /// Stops the member if it is running, and returns whether the stop is confirmed. If the log

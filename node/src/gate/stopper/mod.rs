@@ -14,7 +14,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::number::FencingToken;
 use quorate_member::host::start_lock;
-pub use quorate_member::service::{Halted, Stoppable};
+pub use quorate_member::service::Halted;
 use tokio::sync::watch;
 
 pub use self::brake::Brake;

@@ -11,11 +11,11 @@ use async_trait::async_trait;
 use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::system::System;
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use quorate_member::transport::HttpAddress;
 use serde::Deserialize;
 
-use crate::action::Adapter;
+use crate::action::Built;
 use crate::remediations::site::AgentSite;
 use crate::remediations::system::configured;
 
@@ -27,10 +27,7 @@ struct HttpBanConfig {
     url: String,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    mut table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, mut table: Table) -> Built {
     let access = table.take_access(site)?;
     let config: HttpBanConfig = table.clone().read()?;
     let list = HttpBanList { list: table.http_url(&config.url, &access)? };

@@ -15,11 +15,11 @@ use quorate_member::primitive::addresses::{AddressRules, MembersConfig};
 use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::system::System;
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::action::Adapter;
+use crate::action::Built;
 use crate::remediations::site::AgentSite;
 use crate::remediations::system::configured;
 
@@ -51,10 +51,7 @@ struct NftablesConfig {
 }
 
 /// Builds the adapter. It does not run `nft`, so an agent starts without it.
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     let NftablesConfig { members, mut ports, command, table: name } = table.clone().read()?;
     let mut rules = AddressRules::new(site.member, members)
         .map_err(|(value, why)| table.refuse("members", value, why))?;

@@ -57,7 +57,7 @@ use quorate_member::primitive::{
 };
 use quorate_member::probe::Probe;
 use quorate_member::service::Service;
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 
 pub(crate) use self::backups::BackupState;
 pub use self::backups::Backups;
@@ -75,7 +75,7 @@ pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
+    Adapter, Assessment, Built, Case, Description, Execution, MeasuredEffect, Order, PermitOffers,
     Prepared, Purpose,
 };
 use crate::remediations::site::AgentSite;
@@ -98,10 +98,7 @@ pub(crate) struct Data {
     progress: Progress,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     Ok(Arc::new(Data::new(site, &table)?))
 }
 

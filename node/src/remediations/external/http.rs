@@ -8,12 +8,12 @@
 
 use std::sync::Arc;
 
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use quorate_member::transport::HttpAddress;
 use serde::Deserialize;
 
 use super::exec::{Caller, ExecAdapter};
-use crate::action::Adapter;
+use crate::action::Built;
 use crate::remediations::site::AgentSite;
 
 /// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.
@@ -32,25 +32,12 @@ struct ServerConfig {
     readings: bool,
 }
 
+/// Builds the adapter of a server that `caller` speaks to.
 pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    of(site, table, Caller::Http)
-}
-
-pub(crate) fn build_rpc(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    of(site, table, Caller::JsonRpc)
-}
-
-fn of(
     site: &AgentSite<'_>,
     mut table: Table,
     caller: fn(HttpAddress) -> Caller,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+) -> Built {
     let access = table.take_access(site)?;
     let config: ServerConfig = table.clone().read()?;
     let address = table.http_url(&config.url, &access)?;

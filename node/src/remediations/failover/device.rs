@@ -4,7 +4,7 @@
 //! `status` exits with 0 for on and 2 for off. Any other result proves nothing.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -78,16 +78,11 @@ impl DeviceTable {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub(super) enum Power {
     On,
     Off,
-}
-
-impl fmt::Display for Power {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(if *self == Self::On { "on" } else { "off" })
-    }
 }
 
 /// The pause in a device's tests after one has failed. It delays no other call.

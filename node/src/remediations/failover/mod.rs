@@ -25,21 +25,17 @@ use std::sync::Arc;
 pub(crate) use quorate_member::primitive::failover::PARAMETERS;
 use quorate_member::replication::Group;
 use quorate_member::service::Service;
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 
 pub(crate) use self::beside::FenceBeside;
 use self::fence::Fence;
 pub(crate) use self::isolate::PARAMETERS as FENCE_PARAMETERS;
 pub(crate) use self::proof::PowerProofs;
-use crate::action::Adapter;
+use crate::action::Built;
 use crate::remediations::site::AgentSite;
 
 /// Builds `[adapter.fence]`. Without a system's `group`, it uses that of `[adapter.failover]`.
-pub(crate) fn build_fence(
-    site: &AgentSite<'_>,
-    table: &Table,
-    group: Option<Group>,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build_fence(site: &AgentSite<'_>, table: &Table, group: Option<Group>) -> Built {
     let group = match (group, table.sibling_table("failover")) {
         (None, Some(commands)) => Some(commands::group(site, &commands)?),
         (group, _) => group,
@@ -49,19 +45,12 @@ pub(crate) fn build_fence(
     Ok(Arc::new(isolate::Isolate { fence: Fence::new(site, table)?, service, group }))
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     promoter(site, &table, commands::group(site, &table)?)
 }
 
 /// Builds the adapter that promotes a standby of `group`.
-pub(crate) fn promoter(
-    site: &AgentSite<'_>,
-    table: &Table,
-    group: Group,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn promoter(site: &AgentSite<'_>, table: &Table, group: Group) -> Built {
     let Some(fence) = table.sibling_table("fence") else {
         let why = "nothing is promoted without a fence; add [adapter.fence], which may be empty";
         return Err(table.refuse("fence", "", why));

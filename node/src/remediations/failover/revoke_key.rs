@@ -1,7 +1,6 @@
 //! `[adapter.revoke-key]`: revokes a key of the guarded system by the operators' own command, and
 //! verifies it against the system's list of valid keys. Quorate never sees a private key.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,10 +8,10 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::Program;
 use quorate_member::primitive::{Action, Measure, Parameter, Parameters, PrepareRefused, Witness};
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use serde::Deserialize;
 
-use crate::action::{Adapter, Description, Execution, MeasuredEffect, Order, Prepared};
+use crate::action::{Built, Description, Execution, MeasuredEffect, Order, Prepared};
 use crate::remediations::commands::{self, Checked, Commands, checked};
 use crate::remediations::site::AgentSite;
 
@@ -43,10 +42,7 @@ struct RevokeKey {
     revoke: Program,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     let read: RevokeTable = table.clone().read()?;
     Ok(commands::adapter(RevokeKey {
         list: Program::configured(site, &table, "list", &read.list)?,

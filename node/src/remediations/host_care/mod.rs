@@ -27,7 +27,7 @@ use quorate_attest::remediation::Kind;
 use quorate_member::primitive::{
     Action, Observation, Parameter, Parameters, Precondition, PrepareRefused, Witness,
 };
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use quorate_member::text::list;
 use quorate_platform::wait::Wait;
 use serde::Deserialize;
@@ -35,7 +35,7 @@ use serde::Deserialize;
 use self::member::Member;
 use self::trial::Trial;
 use crate::action::{
-    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+    Adapter, Assessment, Built, Case, Description, Execution, MeasuredEffect, Order, Prepared,
 };
 use crate::remediations::named::{OwnTargets, check_name, choose};
 use crate::remediations::restart::judge::RestartJudge;
@@ -138,10 +138,7 @@ pub(crate) fn cleans_disks(tables: &BTreeMap<String, toml::Value>) -> bool {
     tables.get("host").is_some_and(|host| host.get("clean").is_some())
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    mut table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, mut table: Table) -> Built {
     let access = table.take_access(site)?;
     let config: HostTable = table.clone().read()?;
     let mut names = config.clean.keys().chain(config.limit.keys()).chain(config.dependency.keys());

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::Target;
 use super::adapter::RestartAdapter;
-use crate::action::Adapter;
+use crate::action::Built;
 use crate::observe::agent_state::AgentState;
 use crate::remediations::site::AgentSite;
 
@@ -67,10 +67,7 @@ impl RestartAdapter {
     }
 }
 
-pub(crate) fn build_service(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build_service(site: &AgentSite<'_>, table: Table) -> Built {
     let config: CommandsConfig = table.clone().read()?;
     let commands = MemberCommands::new(site, &config);
     let commands = commands.map_err(|key| table.refuse(key, "", "it names no program"))?;
@@ -84,10 +81,7 @@ pub(crate) fn build_service(
     Ok(Arc::new(RestartAdapter::of_member(TABLE, site.member.as_str(), target, gap)))
 }
 
-pub(crate) fn build_systemd(
-    site: &AgentSite<'_>,
-    mut table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build_systemd(site: &AgentSite<'_>, mut table: Table) -> Built {
     let access = table.take_access(site)?;
     let config: SystemdConfig = table.clone().read()?;
     if config.unit.is_none() && config.dependency.is_empty() {

@@ -18,7 +18,6 @@ use quorate_attest::text::Statement as _;
 use quorate_member::host::confirmations::Check;
 use quorate_member::probe::Reading;
 use quorate_member::probe::detect::{Surroundings, Suspicion, surroundings};
-use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
@@ -146,11 +145,7 @@ impl Monitor {
     }
 
     /// Opens the due proposal for each suspicion that other agents share and that has none yet.
-    pub(super) fn open_what_is_agreed(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn open_what_is_agreed(&self, state: &mut MonitorState) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
@@ -208,7 +203,7 @@ impl Monitor {
                 continue;
             }
             if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {
-                self.open(state, history, (&target, wish), tell);
+                self.open(state, history, (&target, wish));
             }
         }
     }
@@ -228,7 +223,6 @@ impl Monitor {
         state: &mut MonitorState,
         history: &History,
         (target, wish): (&Word, ProposalIntent),
-        tell: &mpsc::Sender<CallResult>,
     ) {
         let place = wish.rung.as_ref().map(|rung| (rung.step, rung.attempt));
         let question: Question = (target.clone(), place);
@@ -251,7 +245,7 @@ impl Monitor {
         }
         // Until the answer is here; it sets the time after which it may be asked again.
         state.opening.insert(question.clone(), LogTime::MAX);
-        let (quorum, tell, target) = (Arc::clone(&self.quorum), tell.clone(), target.clone());
+        let (quorum, tell, target) = (Arc::clone(&self.quorum), state.tell.clone(), target.clone());
         beside(async move {
             let kind = proposal.kind;
             match quorum.open(&proposal).await {
@@ -333,18 +327,24 @@ impl Monitor {
         if now < answer.from {
             return None;
         }
-        let playbook = answer.playbook;
-        let (incident, due) = playbook.due(history, (&self.cluster, target), now);
-        let (step, rung) = match due {
-            Due::Attempt { step, rung } => (step, rung),
-            Due::Wait { .. } | Due::Running | Due::People => return None,
-        };
-        let incident = match incident {
-            Some(incident) => incident.clone(),
-            None => self.new_incident(history, playbook, member)?,
-        };
-        let wish = ProposalIntent::attempt(playbook, (step, rung), incident, reason);
+        let wish = self.next_attempt(history, answer.playbook, (target, member), now, reason)?;
         Some(ProposalIntent { observers: answer.observers, failing_since, ..wish })
+    }
+
+    /// Returns the attempt that is due on `target`, in its open incident or in a new one about `subject`.
+    pub(super) fn next_attempt(
+        &self,
+        history: &History,
+        playbook: &Playbook,
+        (target, subject): (&Word, &str),
+        now: LogTime,
+        reason: String,
+    ) -> Option<ProposalIntent> {
+        let (incident, due) = playbook.due(history, (&self.cluster, target), now);
+        let Due::Attempt { step, rung } = due else { return None };
+        let incident =
+            incident.cloned().or_else(|| self.new_incident(history, playbook, subject))?;
+        Some(ProposalIntent::attempt(playbook, (step, rung), incident, reason))
     }
 
     /// Whether a wish is agreed on and not under way in any form.

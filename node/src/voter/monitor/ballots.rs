@@ -43,11 +43,7 @@ enum Evidence {
 }
 
 impl Monitor {
-    pub(super) async fn vote_on_all(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), JournalHalt> {
+    pub(super) async fn vote_on_all(&self, state: &mut MonitorState) -> Result<(), JournalHalt> {
         // A first start needs every agent's approval, also once it has enough others.
         let is_first_start = |proposal: &Proposal| {
             let view = self.view.borrow().clone();
@@ -69,7 +65,7 @@ impl Monitor {
                 continue;
             }
             match self.evidence(state, &proposal).await? {
-                Evidence::For => self.cast(state, &proposal, tell),
+                Evidence::For => self.cast(state, &proposal),
                 Evidence::Missing(why) => state.abstentions.note(id, why, self.clock.now()),
                 Evidence::NoVoice => {}
                 Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_) | Evidence::Loss(_)
@@ -82,22 +78,22 @@ impl Monitor {
                 Evidence::Signer(target) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
-                    self.ask_about_signer(id, target, tell);
+                    self.ask_about_signer(id, target, &state.tell);
                 }
                 Evidence::Lag(check) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
-                    judge_beside(id, async move { check.run().await }, tell);
+                    judge_beside(id, async move { check.run().await }, &state.tell);
                 }
                 Evidence::Loss(check) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
-                    judge_beside(id, async move { check.run().await }, tell);
+                    judge_beside(id, async move { check.run().await }, &state.tell);
                 }
                 Evidence::Ask(action, ground, charter) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
-                    self.ask_adapter(&proposal, *action, ground, charter, tell);
+                    self.ask_adapter(&proposal, *action, ground, charter, &state.tell);
                 }
             }
         }
@@ -253,7 +249,6 @@ impl Monitor {
         state: &mut MonitorState,
         id: ProposalId,
         verdict: Result<(), String>,
-        tell: &mpsc::Sender<CallResult>,
     ) {
         state.judging = CallState::No;
         let mut open = state.open.iter().filter(|open| open.stage == Stage::Voting);
@@ -264,17 +259,17 @@ impl Monitor {
             return;
         }
         match verdict {
-            Ok(()) => self.cast(state, &proposal, tell),
+            Ok(()) => self.cast(state, &proposal),
             Err(why) => state.abstentions.note(id, why, self.clock.now()),
         }
     }
 
     /// Signs through the guard, durably, then submits. The same bytes again after a crash.
-    fn cast(&self, state: &mut MonitorState, proposal: &Proposal, tell: &mpsc::Sender<CallResult>) {
+    fn cast(&self, state: &mut MonitorState, proposal: &Proposal) {
         state.voting.insert(proposal.id());
         let vote = Vote::on(proposal, VoteChoice::Approve);
         let (guard, signer) = (self.guard.clone(), Arc::clone(&self.signer));
-        let (quorum, tell, id) = (Arc::clone(&self.quorum), tell.clone(), proposal.id());
+        let (quorum, tell, id) = (Arc::clone(&self.quorum), state.tell.clone(), proposal.id());
         beside(async move {
             let signed =
                 quorate_platform::blocking::run(move || guard.sign_vote(&*signer, vote)).await;

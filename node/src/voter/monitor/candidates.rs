@@ -10,11 +10,10 @@ use quorate_attest::history::History;
 use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
-use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
 use super::found::{AllFound, TrackedFinding};
-use super::{CallResult, Monitor, MonitorState};
+use super::{Monitor, MonitorState};
 
 const KIND: Kind = Kind::ForceViewChange;
 /// The time that a candidate's agent has to propose before the next one may. It is just under two
@@ -23,17 +22,13 @@ const TURN: Span = Span::from_millis(1_900);
 
 impl Monitor {
     /// Opens a view change if it is this agent's turn.
-    pub(super) fn open_view_change(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn open_view_change(&self, state: &mut MonitorState) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
         state.opening.retain(|_, until| now < *until);
         if let Some((target, wish)) = self.next_candidate(state, history, now) {
-            self.open(state, history, (&target, wish), tell);
+            self.open(state, history, (&target, wish));
         }
     }
 

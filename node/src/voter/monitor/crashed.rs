@@ -14,11 +14,10 @@ use quorate_member::host::confirmations::Check;
 use quorate_member::primitive::HUNG_PARAM;
 use quorate_member::probe::Reading;
 use quorate_member::probe::detect::{MemberView, Suspicion};
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::automatic::{ProposalIntent, target_of};
-use super::{CallResult, Monitor, MonitorState, beside};
+use super::{Monitor, MonitorState, beside};
 use crate::log::quorum::Stage;
 use crate::playbook::{Due, Lookup};
 
@@ -31,11 +30,7 @@ fn marker(key: &str) -> Option<Param> {
 
 impl Monitor {
     /// Proposes the start or the restart of the own member, where the usual restart does not come.
-    pub(super) fn open_for_own_member(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn open_for_own_member(&self, state: &mut MonitorState) {
         let (view, now, agent) =
             (self.view.borrow().clone(), self.clock.now(), self.adapters.agent());
         let Some(history) = self.may_open(&view, now) else {
@@ -59,7 +54,7 @@ impl Monitor {
                 && !self.is_under_way(state, history, (Kind::Restart, &target))
                 && let Some(restart) = self.restart_of_unseen_hang(state, history, &hang, &cause)
             {
-                self.open(state, history, (&target, restart), tell);
+                self.open(state, history, (&target, restart));
             }
         }
     }

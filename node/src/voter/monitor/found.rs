@@ -11,13 +11,11 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
 use quorate_member::host::patience;
 use quorate_member::primitive::Finding;
-use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
 use super::{CallResult, CallState, Monitor, MonitorState, beside};
 use crate::action::Adapter;
 use crate::config::Automation;
-use crate::playbook::Due;
 
 /// Between two looks.
 const LOOK_EVERY: Span = Span::from_secs(5);
@@ -59,7 +57,7 @@ pub(super) type AllFound = BTreeMap<(Kind, Word), TrackedFinding>;
 
 impl Monitor {
     /// Has the adapters look, if it is time and a playbook answers what they could find.
-    pub(super) fn look_around(&self, state: &mut MonitorState, tell: &mpsc::Sender<CallResult>) {
+    pub(super) fn look_around(&self, state: &mut MonitorState) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = view.history() else { return };
@@ -90,7 +88,7 @@ impl Monitor {
         }
         let named = |kind: Kind| Some((kind, self.adapters.named_by(&line.adapter, kind).ok()?));
         let adapters: Vec<_> = sought.into_iter().filter_map(named).collect();
-        let tell = tell.clone();
+        let tell = state.tell.clone();
         beside(async move {
             let mut all = Vec::new();
             for (kind, adapter) in adapters {
@@ -123,11 +121,7 @@ impl Monitor {
     }
 
     /// Opens what is due for each finding that has no proposal yet, except for view changes.
-    pub(super) fn open_what_is_found(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn open_what_is_found(&self, state: &mut MonitorState) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
@@ -144,7 +138,7 @@ impl Monitor {
             if self.is_under_way(state, history, (kind, &target)) {
                 continue;
             }
-            self.open(state, history, (&target, wish), tell);
+            self.open(state, history, (&target, wish));
         }
     }
 
@@ -163,19 +157,12 @@ impl Monitor {
             return None;
         }
         let playbook = answer.playbook;
-        let place = (&self.cluster, &finding.target);
-        if playbook.is_busy(history, place, now) {
+        if playbook.is_busy(history, (&self.cluster, &finding.target), now) {
             return None;
         }
-        let (incident, Due::Attempt { step, rung }) = playbook.due(history, place, now) else {
-            return None;
-        };
-        let incident = match incident {
-            Some(incident) => incident.clone(),
-            None => self.new_incident(history, playbook, finding.target.as_str())?,
-        };
         let reason = format!("{}, detected {} ago", finding.signal, now.since(*since).words());
-        let mut wish = ProposalIntent::attempt(playbook, (step, rung), incident, reason);
+        let target = (&finding.target, finding.target.as_str());
+        let mut wish = self.next_attempt(history, playbook, target, now, reason)?;
         wish.params.extend(finding.params.iter().cloned());
         Some(ProposalIntent {
             kind,

@@ -141,6 +141,8 @@ enum VoteProgress {
 
 /// The monitor's state and its pending work.
 struct MonitorState {
+    /// Takes the results of the calls that run beside the loop.
+    tell: mpsc::Sender<CallResult>,
     liveness: Liveness,
     agreement: Agreement,
     observer: Observer,
@@ -204,6 +206,7 @@ impl Monitor {
     ) -> Result<(), JournalHalt> {
         let (tell, mut news) = mpsc::channel(64);
         let mut state = MonitorState {
+            tell,
             origin: None,
             liveness: Liveness::new(self.settings),
             agreement: Agreement::default(),
@@ -244,15 +247,15 @@ impl Monitor {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
-                _ = guard_check.tick() => state.guard.check(&self.guard, &tell),
+                _ = guard_check.tick() => state.guard.check(&self.guard, &state.tell),
                 _ = round.tick() => {
                     self.shelf.refresh();
                     self.follow_clock(&mut state);
-                    self.ask(&mut state, &tell);
-                    self.read_voters(&mut state.voters, &tell);
+                    self.ask(&mut state);
+                    self.read_voters(&mut state.voters, &state.tell);
                     self.refresh_chain_facts(&mut state.chain_facts);
-                    self.look_around(&mut state, &tell);
-                    self.publish(&mut state, &tell).await?;
+                    self.look_around(&mut state);
+                    self.publish(&mut state).await?;
                 }
                 Some(Seen { member, reading, at }) = readings.recv() => {
                     self.follow_clock(&mut state);
@@ -269,23 +272,23 @@ impl Monitor {
                         state.opening.remove(&(target, None));
                     }
                     if member == self.member {
-                        self.follow_startup(&mut state, reading, &tell);
+                        self.follow_startup(&mut state, reading);
                     }
                     if change == Change::New {
                         tracing::info!(%member, reading = reading.word(), "seen");
-                        self.publish(&mut state, &tell).await?;
+                        self.publish(&mut state).await?;
                     }
                 }
                 Some(news) = news.recv() => {
                     self.follow_clock(&mut state);
-                    self.take(&mut state, news, &tell).await?;
+                    self.take(&mut state, news).await?;
                 }
             }
         }
     }
 
     /// Asks for the open proposals, and for the others' facts if there is something to agree on.
-    fn ask(&self, state: &mut MonitorState, tell: &mpsc::Sender<CallResult>) {
+    fn ask(&self, state: &mut MonitorState) {
         if state.asking == CallState::Yes {
             return;
         }
@@ -294,7 +297,7 @@ impl Monitor {
         let suspicions = state.liveness.suspicions(self.clock.now());
         let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
         state.asked_about = suspects.iter().cloned().collect();
-        let (tell, readings) = (tell.clone(), self.readings_for_restarts());
+        let (tell, readings) = (state.tell.clone(), self.readings_for_restarts());
         beside(async move {
             let proposals =
                 if quorum.is_quiet() { Ok(Vec::new()) } else { quorum.proposals(&cluster).await };
@@ -308,12 +311,7 @@ impl Monitor {
         });
     }
 
-    async fn take(
-        &self,
-        state: &mut MonitorState,
-        news: CallResult,
-        tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), JournalHalt> {
+    async fn take(&self, state: &mut MonitorState, news: CallResult) -> Result<(), JournalHalt> {
         match news {
             CallResult::Facts(Ok(Sightings { facts, unstarted, spared, reporters })) => {
                 state.spared = self.said_by_own_agent(spared);
@@ -335,12 +333,12 @@ impl Monitor {
                         let voted = &state.voted;
                         state.abstentions.retain(|id| known.contains(id) && !voted.contains(id));
                         state.open = open;
-                        self.vote_on_all(state, tell).await?;
-                        self.open_what_is_agreed(state, tell);
-                        self.open_for_own_member(state, tell);
+                        self.vote_on_all(state).await?;
+                        self.open_what_is_agreed(state);
+                        self.open_for_own_member(state);
                         self.open_return(state);
-                        self.open_what_is_found(state, tell);
-                        self.open_what_is_signalled(state, tell);
+                        self.open_what_is_found(state);
+                        self.open_what_is_signalled(state);
                         self.submit_conflicts(state);
                     }
                     Err(asked) => tracing::debug!(%asked, "no proposals"),
@@ -351,8 +349,8 @@ impl Monitor {
                 self.published(state, said, taken);
             }
             CallResult::Judged { proposal, verdict } => {
-                self.take_verdict(state, proposal, verdict, tell);
-                self.vote_on_all(state, tell).await?;
+                self.take_verdict(state, proposal, verdict);
+                self.vote_on_all(state).await?;
             }
             CallResult::Voted { proposal, done } => {
                 state.voting.remove(&proposal);
@@ -372,7 +370,7 @@ impl Monitor {
             CallResult::WrongData(members) => state.wrong_data = members,
             CallResult::Found(found) => {
                 self.take_found(state, found);
-                self.open_view_change(state, tell);
+                self.open_view_change(state);
             }
             CallResult::Opened { question } => {
                 // Not again at once, whatever came of it: the machine has its reasons.
@@ -409,11 +407,7 @@ impl Monitor {
     }
 
     /// Signs the facts that are due and hands them to every coordinator.
-    async fn publish(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) -> Result<(), JournalHalt> {
+    async fn publish(&self, state: &mut MonitorState) -> Result<(), JournalHalt> {
         let now = self.clock.now();
         let own = *self.standstill.borrow();
         // Fresh facts are also needed for the other agents' agreement on a suspicion, and for an open incident's
@@ -459,7 +453,7 @@ impl Monitor {
         });
         state.observer.sent(facts, now);
         state.publishing = CallState::Yes;
-        let (quorum, tell) = (Arc::clone(&self.quorum), tell.clone());
+        let (quorum, tell) = (Arc::clone(&self.quorum), state.tell.clone());
         beside(async move {
             let taken = quorum.observe(&observe).await;
             let _stopped = tell.send(CallResult::Published { said, taken }).await;

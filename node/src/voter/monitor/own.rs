@@ -6,7 +6,6 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::watch::HostMode;
 use quorate_member::probe::Reading;
 use quorate_member::probe::detect::Suspicion;
-use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
 use crate::gate::grounds::report_roster;
@@ -18,19 +17,14 @@ use crate::voter::observe::{Observer, add_place, facts, fit};
 
 impl Monitor {
     /// Passes an answer of the own member to its adapter, or asks the adapter whether it is starting.
-    pub(super) fn follow_startup(
-        &self,
-        state: &mut MonitorState,
-        reading: Reading,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn follow_startup(&self, state: &mut MonitorState, reading: Reading) {
         let Some(member) = self.adapters.member_control() else { return };
         if reading == Reading::Up {
             member.note_answer();
             state.is_starting = false;
             return;
         }
-        let (tell, adapters) = (tell.clone(), self.adapters.clone());
+        let (tell, adapters) = (state.tell.clone(), self.adapters.clone());
         beside(async move {
             let _stopped =
                 tell.send(CallResult::Starting(adapters.is_member_starting().await)).await;

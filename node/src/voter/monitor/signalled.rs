@@ -2,19 +2,14 @@
 
 use quorate_attest::history::History;
 use quorate_attest::log_time::LogTime;
-use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
-use super::{CallResult, Monitor, MonitorState};
-use crate::playbook::{Due, FiringPlaybook};
+use super::{Monitor, MonitorState};
+use crate::playbook::FiringPlaybook;
 
 impl Monitor {
     /// Proposes only on this agent's own measurements.
-    pub(super) fn open_what_is_signalled(
-        &self,
-        state: &mut MonitorState,
-        tell: &mpsc::Sender<CallResult>,
-    ) {
+    pub(super) fn open_what_is_signalled(&self, state: &mut MonitorState) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
@@ -23,7 +18,7 @@ impl Monitor {
                 && let Some(wish) = self.wish_on(history, &firing, now)
                 && !self.is_under_way(state, history, (wish.kind, &firing.target))
             {
-                self.open(state, history, (&firing.target, wish), tell);
+                self.open(state, history, (&firing.target, wish));
             }
         }
     }
@@ -35,18 +30,13 @@ impl Monitor {
         now: LogTime,
     ) -> Option<ProposalIntent> {
         let playbook = self.shelf.get(&firing.playbook, &firing.digest)?;
-        let place = (&self.cluster, &firing.target);
-        if playbook.is_busy(history, place, now) {
+        if playbook.is_busy(history, (&self.cluster, &firing.target), now) {
             return None;
         }
-        let (incident, Due::Attempt { step, rung }) = playbook.due(history, place, now) else {
-            return None;
-        };
         let target = firing.target.as_str();
         let whose = target.strip_prefix("member:").unwrap_or(target);
-        let incident = incident.cloned().or_else(|| self.new_incident(history, playbook, whose))?;
         let reason = format!("signal {:.200} for {}", firing.names, firing.lasting.words());
         // The trigger has counted its observers.
-        Some(ProposalIntent::attempt(playbook, (step, rung), incident, reason))
+        self.next_attempt(history, playbook, (&firing.target, whose), now, reason)
     }
 }

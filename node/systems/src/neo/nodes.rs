@@ -30,7 +30,6 @@ pub(super) struct NodeConfig {
     /// `http(s)://host:port` of its JSON-RPC. Another member needs it only for the default of `p2p`.
     pub(super) rpc: Option<String>,
     /// `host:port` of its P2P listener; by default the RPC host with the port in `getversion`.
-    #[serde(default)]
     pub(super) p2p: Option<String>,
     #[serde(default = "yes")]
     pub(super) validator: bool,

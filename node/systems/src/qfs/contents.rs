@@ -21,7 +21,6 @@ pub(super) struct Counts {
     held: BTreeMap<String, u64>,
     /// The number of shards on no node, on one, on two distinct nodes, and so on.
     copies: Vec<u64>,
-    #[serde(default)]
     scan: Option<Scan>,
 }
 

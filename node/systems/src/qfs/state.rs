@@ -38,10 +38,8 @@ pub(super) struct Replay {
     pub(super) replayed: u64,
     pub(super) total: u64,
     pub(super) hash: String,
-    #[serde(default)]
     pub(super) differs_at: Option<String>,
     /// The live objects that it lacks. It is reported only while the replay can be promoted.
-    #[serde(default)]
     pub(super) lacks: Option<u64>,
     /// Whether it has become the live engine.
     #[serde(default)]
@@ -69,7 +67,6 @@ pub(super) struct State {
     pub(super) registry: Snapshot,
     #[serde(default)]
     pub(super) telemetry: Snapshot,
-    #[serde(default)]
     pub(super) replay: Option<Replay>,
 }
 

@@ -7,7 +7,7 @@ use quorate_harness::process::write_executable;
 use quorate_member::primitive::witness::{Measure, Witness};
 use quorate_member::primitive::{ConditionResult, Precondition};
 use quorate_node::action::Prepared;
-use quorate_node::adapters::{ExecAdapter, ExecConfig};
+use quorate_node::adapters::ExecAdapter;
 
 pub(crate) fn script(directory: &Path, name: &str, body: &str) -> PathBuf {
     let path = directory.join(name);
@@ -17,9 +17,8 @@ pub(crate) fn script(directory: &Path, name: &str, body: &str) -> PathBuf {
 
 pub(crate) fn exec(command: &Path) -> ExecAdapter {
     let command = vec![command.to_string_lossy().into_owned()];
-    let kinds = vec!["quiesce".into(), "drill".into()];
-    ExecAdapter::new(ExecConfig { command, kinds, finds: Vec::new(), directory: None })
-        .expect("an adapter")
+    let kinds = ["quiesce".into(), "drill".into()];
+    ExecAdapter::new(command, &kinds).expect("an adapter")
 }
 
 pub(crate) fn quiesce() -> Prepared {

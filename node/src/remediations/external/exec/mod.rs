@@ -23,7 +23,7 @@ use quorate_member::primitive::cluster::Detector;
 use quorate_member::primitive::{
     Action, Finding, MemberReader, Observation, Precondition, Preflight, PrepareRefused, Witness,
 };
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -39,7 +39,7 @@ use self::document::{
 use crate::action::role::Position;
 use crate::action::role::Roles;
 use crate::action::{
-    Adapter, Assessment, Case, Description, Execution, MeasuredEffect, Order, Prepared,
+    Adapter, Assessment, Built, Case, Description, Execution, MeasuredEffect, Order, Prepared,
 };
 use crate::remediations::site::AgentSite;
 
@@ -47,22 +47,6 @@ use crate::remediations::site::AgentSite;
 const PREPARE_MAX: Duration = Duration::from_secs(115);
 
 /// The table `[adapter.exec]`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct ExecConfig {
-    /// Program and arguments. No shell is involved.
-    pub command: Vec<String>,
-    /// The kinds it executes, for example `ban-peer`.
-    pub kinds: Vec<String>,
-    /// The kinds for which it is asked to detect problems (`find`).
-    #[serde(default)]
-    pub finds: Vec<String>,
-    /// Working directory of the program.
-    #[serde(default)]
-    pub directory: Option<PathBuf>,
-}
-
-/// The whole table: [`ExecConfig`], and the keys that were added since.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ExecTable {
@@ -70,7 +54,6 @@ struct ExecTable {
     kinds: Vec<String>,
     #[serde(default)]
     finds: Vec<String>,
-    #[serde(default)]
     directory: Option<PathBuf>,
     /// Whether the program answers the call `position`.
     #[serde(default)]
@@ -82,10 +65,7 @@ struct ExecTable {
     start_alone: Option<start_alone::StartAloneTable>,
 }
 
-pub(crate) fn build(
-    site: &AgentSite<'_>,
-    table: Table,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(crate) fn build(site: &AgentSite<'_>, table: Table) -> Built {
     let ExecTable { command, kinds, finds, directory, position, readings, start_alone } =
         table.clone().read()?;
     if command.is_empty() {
@@ -118,9 +98,8 @@ pub struct ExecAdapter {
 
 impl ExecAdapter {
     /// Creates the adapter.
-    pub fn new(config: ExecConfig) -> Result<Self, UnknownKind> {
-        let program = Program { directory: config.directory, ..Program::new(config.command) };
-        Self::by(Caller::Program(program), &config.kinds, &config.finds)
+    pub fn new(command: Vec<String>, kinds: &[String]) -> Result<Self, UnknownKind> {
+        Self::by(Caller::Program(Program::new(command)), kinds, &[])
     }
 
     /// An adapter of these kinds that `caller` answers for.

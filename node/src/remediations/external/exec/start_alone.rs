@@ -24,7 +24,7 @@ use quorate_member::primitive::{Precondition, Preflight, PrepareRefused, Witness
 use quorate_member::probe::Probe;
 use quorate_member::service::readiness::PROBE;
 use quorate_member::service::{MANAGERS, Service};
-use quorate_member::table::{AdapterConfigError, Table};
+use quorate_member::table::Table;
 use quorate_systems::directory::can_stop;
 use serde::Deserialize;
 use tokio::sync::watch;
@@ -32,7 +32,7 @@ use tokio::time::Instant;
 
 use super::ExecAdapter;
 use super::changes::Subject;
-use crate::action::{Adapter, MeasuredEffect};
+use crate::action::{Built, MeasuredEffect};
 use crate::remediations::declare::{Declaration, Restores};
 use crate::remediations::site::AgentSite;
 use crate::remediations::system::combine;
@@ -73,7 +73,7 @@ pub(super) fn build(
     table: &Table,
     config: &StartAloneTable,
     program: ExecAdapter,
-) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+) -> Built {
     let refuse = |why: &str| {
         table.refuse("start_alone.forensic_dir", config.forensic_dir.display().to_string(), why)
     };
