@@ -7,7 +7,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, FactKind, Observe};
 use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
@@ -266,8 +265,7 @@ fn unreadable(what: &str) -> Asked {
     Asked::Unanswered(Unanswered { why: format!("{what} cannot be read") })
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Quorum for Link {
     async fn certificate(
         &self,

@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::charter::{Charter, MemberAddress};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
@@ -51,8 +50,7 @@ impl AgentState {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl AgentFacts for AgentState {
     fn addresses(&self, cluster: &ClusterId) -> Option<Addresses> {
         Some(addresses(self.view().history()?.charter(), cluster))

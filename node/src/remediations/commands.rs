@@ -86,8 +86,7 @@ pub(crate) fn adapter(commands: impl Commands) -> Arc<dyn Adapter> {
 #[derive(Debug)]
 struct Procedure<C>(C);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl<C: Commands> Adapter for Procedure<C> {
     fn describe(&self) -> Description {
         self.0.describe()

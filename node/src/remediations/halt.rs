@@ -11,7 +11,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::proposal::Param;
@@ -191,8 +190,7 @@ fn was_halted(prepared: &Prepared) -> bool {
     prepared.witness.get(HALTED).value() == Some("yes")
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for Halts {
     fn describe(&self) -> Description {
         let own = || Description::not_judging("hold", &[Kind::Halt, Kind::Resume], &[]);

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
@@ -243,8 +242,7 @@ fn due_key(mode: &str) -> String {
     format!("mode.{mode}.undo-due-ms")
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Commands for Modes {
     /// The command has waited for the mode already.
     const IS_AWAITED: bool = false;

@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::operation::{
@@ -96,8 +95,7 @@ impl OwnProcedure {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for OwnProcedure {
     fn describe(&self) -> Description {
         Description::judging("", &self.0.kinds, &[])

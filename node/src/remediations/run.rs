@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
@@ -171,8 +170,7 @@ fn witness_of(name: &str, result: &Result<String, String>) -> Witness {
     Witness::default().with(name, Measure::Value(word.to_owned()))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Commands for Scripts {
     const IS_AWAITED: bool = true;
 

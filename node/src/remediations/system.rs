@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
@@ -88,8 +87,7 @@ impl SystemAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for SystemAdapter {
     fn describe(&self) -> Description {
         let mut all = Description::judging(self.system.name, &[], self.system.gaps);

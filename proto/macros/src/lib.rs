@@ -8,6 +8,13 @@ use syn::{
     parse_quote,
 };
 
+/// Marks the `impl` of an `#[async_trait]`. It applies that attribute, and then [`macro@cache_send_proofs`].
+#[proc_macro_attribute]
+pub fn async_impl(_: TokenStream, input: TokenStream) -> TokenStream {
+    let block = parse_macro_input!(input as ItemImpl);
+    quote!(#[::async_trait::async_trait] #[::quorate_macros::cache_send_proofs] #block).into()
+}
+
 /// Makes an `impl` quicker to compile, without changing what it does. Put it below `#[async_trait]`.
 ///
 /// `async_trait` gives each method bounds such as `'life0: 'async_trait`. Under such bounds rustc

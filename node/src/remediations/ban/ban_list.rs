@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
 use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::system::System;
@@ -59,8 +58,7 @@ struct Answer {
     banned: BTreeSet<String>,
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for HttpBanList {
     async fn read(&self) -> Result<Listing, String> {
         let answer = self.list.request("GET", &[], b"").await.map_err(|e| e.to_string())?;

@@ -14,7 +14,6 @@ mod witness;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{Digest, ProposalId, Word};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
@@ -160,8 +159,7 @@ async fn within<T>(
     resolve::timeout(deadline, call).await.map_err(late)?
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for BanProcedure {
     fn describe(&self) -> Description {
         // A readable list is no reason for a ban.
@@ -245,8 +243,7 @@ impl Adapter for BanProcedure {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Bans for BanProcedure {
     async fn evidence(
         &self,

@@ -9,7 +9,6 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use quorate_member::host::program::{Program, Stdout};
 use quorate_member::primitive::addresses::{AddressRules, MembersConfig};
 use quorate_member::primitive::ban::{BanList, Change, Enforcement, Listing, Naming, Wanted};
@@ -178,8 +177,7 @@ fn elements<'a>(listing: &'a [Value], name: &'a str) -> impl Iterator<Item = &'a
     sets.filter_map(|set| set["elem"].as_array()).flatten()
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for Nftables {
     async fn read(&self) -> Result<Listing, String> {
         let mut found = Listing::default();

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::{
@@ -51,8 +50,7 @@ fn witness(backup: Option<&Backup>) -> Witness {
         .with(VERIFIED, measure(backup.and_then(|it| it.verified_ms).map(|ms| ms.to_string())))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for TestRestore {
     fn describe(&self) -> Description {
         Description::judging("drill", PARAMETERS.kinds, &[])

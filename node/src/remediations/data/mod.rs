@@ -45,7 +45,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::remediation::Kind;
@@ -122,8 +121,7 @@ impl Data {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for Data {
     fn describe(&self) -> Description {
         Description::judging(NAME, &self.kinds, &[])
@@ -173,8 +171,7 @@ impl Adapter for Data {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for Data {
     async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
         let peers = self.peers.others().into_iter().map(|(name, _)| name.to_string());
@@ -182,8 +179,7 @@ impl ClusterView for Data {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for Data {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         self.system.read(deadline).await

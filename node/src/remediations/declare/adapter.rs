@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::disk_lock::DiskLock;
@@ -65,8 +64,7 @@ impl Declaration {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for Declaration {
     fn describe(&self) -> Description {
         Description::judging("declaration", &[Kind::DeclareDead], &[])

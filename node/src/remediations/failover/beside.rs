@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::failover::GATE_PARAM;
@@ -39,8 +38,7 @@ impl FenceBeside {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for FenceBeside {
     fn describe(&self) -> Description {
         let (mut both, system) = (self.fence.describe(), self.system.describe());

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_member::host::program::Program;
@@ -86,16 +85,14 @@ pub(super) fn group(site: &AgentSite<'_>, table: &Table) -> Result<Group, Adapte
     })
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for Commands {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         Ok(self.status(&self.own, deadline).await?.reading)
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Replication for Commands {
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {
         Status::parse(&self.status.env(PEER, member).succeeds(deadline).await?)

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -142,8 +141,7 @@ impl Promote {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Detector for Promote {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind != Kind::Failover {

@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
@@ -334,8 +333,7 @@ impl Isolate {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for Isolate {
     fn describe(&self) -> Description {
         let gap = "only a start behind `quorate gate` is refused to an isolated member";

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, PreflightFailure};
@@ -340,8 +339,7 @@ impl Promote {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for Promote {
     fn describe(&self) -> Description {
         Description {

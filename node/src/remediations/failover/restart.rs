@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
 use quorate_member::primitive::{Action, Precondition, PrepareRefused, Witness};
 
 use super::group::can_start;
 use super::promote::Promote;
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for Promote {
     async fn examine(
         &self,

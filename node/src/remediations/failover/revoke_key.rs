@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::Program;
@@ -77,8 +76,7 @@ fn missing(action: &Action, now: &Witness) -> Option<&'static str> {
     lacks_new.then_some("the old key is revoked, but the new one is not valid")
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Commands for RevokeKey {
     const IS_AWAITED: bool = true;
 

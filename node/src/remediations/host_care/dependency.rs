@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::host::program::Program;
 use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
 use quorate_member::probe::Probe;
@@ -64,8 +63,7 @@ impl Dependency {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Remedy for Dependency {
     async fn measure(
         &self,

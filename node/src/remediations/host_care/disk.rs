@@ -5,7 +5,6 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::Digest;
 use quorate_member::host::program::Program;
@@ -131,8 +130,7 @@ fn describe(mut witness: Witness, name: &str, found: &Selection) -> Witness {
     witness.with(&format!("clean.{name}.matches"), Measure::Value(all))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Remedy for Disk {
     async fn measure(
         &self,

@@ -3,7 +3,6 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_member::host::program::Program;
 use quorate_member::primitive::{Action, Measure, Precondition, PrepareRefused, Witness};
@@ -76,8 +75,7 @@ impl Limit {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Remedy for Limit {
     async fn measure(
         &self,

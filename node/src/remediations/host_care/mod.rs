@@ -267,8 +267,7 @@ impl HostCare {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for HostCare {
     fn describe(&self) -> Description {
         let configured = [

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_member::host::join::join_all;
@@ -95,8 +94,7 @@ impl Network {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Remedy for Network {
     async fn measure(
         &self,

@@ -26,7 +26,6 @@ mod verdict;
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::declaration::{CONTENTS, EMPTY, REPLACEABLE};
 use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
@@ -120,8 +119,7 @@ impl ReadmitAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for ReadmitAdapter {
     fn describe(&self) -> Description {
         // No other agent can inspect that host's directory.

@@ -3,6 +3,7 @@
 use std::fs;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
@@ -13,7 +14,7 @@ use quorate_member::membership::{
     Compared, Entry, Goal, Joins, Membership, OldData, Promotion, Standing, Survey,
 };
 use quorate_member::primitive::step::Step;
-use quorate_member::primitive::{Precondition, Witness};
+use quorate_member::primitive::{Precondition, Preflight, Witness};
 use quorate_member::service::Service;
 use quorate_member::stop_check::Remains;
 use tokio::sync::watch;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::health::MemberCondition;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::{Action, Observation, Parameters, PrepareRefused};
@@ -47,8 +46,7 @@ impl RestartAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for RestartAdapter {
     fn describe(&self) -> Description {
         let mut kinds = self.parameters.kinds.to_vec();
@@ -113,8 +111,7 @@ impl Adapter for RestartAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberControl for Target {
     fn note_answer(&self) {
         self.startup.note_answer(&self.service.manager);

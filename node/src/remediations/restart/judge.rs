@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::operation::Examined;
@@ -90,8 +89,7 @@ const JUDGING_MIN: Duration = Duration::from_secs(2);
 /// The time allowed for checking the verifier's preconditions again, right before the restart.
 const RECHECK: Duration = Duration::from_secs(2);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for JudgedRestart {
     fn describe(&self) -> Description {
         self.restarter.describe()

@@ -6,7 +6,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
 use quorate_member::primitive::addresses::{AddressRules, MembersConfig};
 use quorate_member::primitive::ban::{
@@ -128,8 +127,7 @@ fn single(entry: &str) -> Option<IpAddr> {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for Node {
     async fn read(&self) -> Result<Listing, String> {
         let entries = self.list("listbanned", "address").await?;

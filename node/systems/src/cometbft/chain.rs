@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 use quorate_member::host::join::join_all;
 use quorate_member::primitive::chain::{
@@ -18,8 +17,7 @@ use super::snapshot::Look;
 /// The time that the members' names get to resolve.
 const LOOKUP: Duration = Duration::from_secs(1);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Chain for CometAdapter {
     async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
         let Look::Following(now) = self.look(deadline).await? else {

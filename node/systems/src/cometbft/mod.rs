@@ -26,7 +26,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_member::agent::AgentLink;
 use quorate_member::peers::Peers;
@@ -207,8 +206,7 @@ fn measure(value: Option<impl ToString>) -> Measure {
     value.map_or(Measure::Unreachable, |value| Measure::Value(value.to_string()))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for CometAdapter {
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         Some(Observation::of(&self.witness(deadline).await))

@@ -5,7 +5,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_member::primitive::chain::LAG_MAX;
@@ -43,8 +42,7 @@ impl CometAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for CometAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let look = self.look(deadline * 2 / 3).await.map_err(|why| {

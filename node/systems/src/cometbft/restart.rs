@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::host::patience;
 use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
 use quorate_member::primitive::{Action, PrepareRefused, Witness};
@@ -18,8 +17,7 @@ use super::{CHAIN, CometAdapter, OWN_HEIGHT};
 /// The time for one round of questions.
 const ASK: Duration = Duration::from_secs(3);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for CometAdapter {
     async fn examine(
         &self,

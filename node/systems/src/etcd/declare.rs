@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::StartKind;
 use quorate_member::primitive::alone::{
@@ -133,8 +132,7 @@ impl EtcdAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl StartAlone for EtcdAdapter {
     async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
         check_declaration(request.action)?;

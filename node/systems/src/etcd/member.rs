@@ -8,7 +8,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::operation::{
     Comparison, Examined, Found, Operations, OwnActions, Undo, Watch,
@@ -208,8 +207,7 @@ impl Members {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for Members {
     async fn examine(
         &self,

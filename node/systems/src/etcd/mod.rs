@@ -57,7 +57,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ClusterId;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
@@ -250,8 +249,7 @@ impl EtcdAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for EtcdAdapter {
     /// Unlike a probe, it does not hash the keys.
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::mutant;
 use quorate_attest::reading::data::LogStart;
@@ -41,8 +40,7 @@ pub(super) fn history(id: u64) -> Option<Word> {
     format!("{id:x}").parse().ok().filter(|_| id != 0)
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for EtcdAdapter {
     fn covers(&self, probe: &Probe) -> bool {
         matches!(probe, Probe::Remote(remote) if remote.etcd() == Some(&self.own.server))

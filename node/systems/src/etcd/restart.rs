@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::host::join::join_all;
 use quorate_member::primitive::operation::{Comparison, Examined, Found, Operations, Watch};
 use quorate_member::primitive::restart::{LOST_DATA, Voters, needs_rejoin};
@@ -55,8 +54,7 @@ impl EtcdAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for EtcdAdapter {
     async fn examine(
         &self,

@@ -6,7 +6,6 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::primitive::{Kinship, Snapshots};
 use quorate_proto::foreign::etcd::{AlarmType, Member};
 use sha2::{Digest as _, Sha256};
@@ -20,8 +19,7 @@ const VOTER: &str = "voter:";
 /// The fact that is present if the snapshot has authentication turned on.
 pub(super) const AUTH: &str = "auth";
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Snapshots for EtcdAdapter {
     async fn snapshot(&self, folder: &Path, deadline: Duration) -> Result<(), String> {
         let path = folder.join(DB);

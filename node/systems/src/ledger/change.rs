@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::operation::{self, Examined, Found, Operations, Watch};
 use quorate_member::primitive::step::{Done, Step, StepError};
@@ -142,8 +141,7 @@ impl Ledger {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for Changes {
     async fn examine(
         &self,

@@ -33,7 +33,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
 use quorate_member::agent::AgentLink;
 use quorate_member::footprint::Footprint;
@@ -127,8 +126,7 @@ impl Ledger {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for Ledger {
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         Some(Observation::of(&self.ask(deadline).await.witness()))

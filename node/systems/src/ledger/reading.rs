@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, ReadingProblem, Role};
@@ -28,8 +27,7 @@ const OTHERS: Duration = Duration::from_secs(1);
 const REPLACE: &str = "hold, remove and wipe it, and add it again on a copy of a sound member \
                        (docs/systems/inferadb-ledger.md)";
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for Ledger {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {

@@ -4,7 +4,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::shell;
 use quorate_member::primitive::operation::{self, Examined, Found, Operations, Watch};
@@ -16,8 +15,7 @@ use super::cluster::{Cluster, heights};
 use super::replica::{Comparison, Mismatch, Replica};
 use super::version::Version;
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for Ledger {
     async fn examine(
         &self,

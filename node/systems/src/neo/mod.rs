@@ -42,7 +42,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::Supervisor;
@@ -280,8 +279,7 @@ fn move_away(store: &std::path::Path) -> std::io::Result<()> {
     ignore_missing(std::fs::rename(store, file::with_suffix(store, ".quorate-moved")))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for NeoAdapter {
     async fn examine(
         &self,
@@ -340,16 +338,14 @@ impl Operations for NeoAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for NeoAdapter {
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         Some(Observation::of(&self.witness(&self.survey(deadline).await)))
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Detector for NeoAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind == Kind::ResetPeers {

@@ -5,7 +5,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_member::host::patience;
@@ -29,8 +28,7 @@ const NOT_ELECTED: &str = "its key in [evidence] is not in the validator set; ha
 const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting for two turns as the \
                            primary; check its consensus service, its wallet and its log";
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for NeoAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let tip = patience::timeout(deadline / 2, self.rpc.tip()).await;

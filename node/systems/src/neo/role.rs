@@ -3,7 +3,6 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use data_encoding::HEXLOWER;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
@@ -26,8 +25,7 @@ use super::{NeoAdapter, NeoGoConfig, consensus_log};
 /// The time that the members' names get to resolve. A slow one serves a later call.
 const LOOKUP: Duration = Duration::from_millis(500);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Chain for NeoAdapter {
     async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
         let state = patience::timeout(deadline, Box::pin(self.read_state())).await.ok().flatten();

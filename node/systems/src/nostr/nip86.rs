@@ -10,7 +10,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::primitive::ban::{BanList, Change, Listing, Unliftable, Wanted};
 use quorate_member::primitive::step::StepError;
 use quorate_member::primitive::system::System;
@@ -158,8 +157,7 @@ impl Nip86 {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for Nip86 {
     async fn read(&self) -> Result<Listing, String> {
         let methods = self.methods().await?;

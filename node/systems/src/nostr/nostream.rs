@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::primitive::ban::{BanList, Change, Listing, Wanted};
 use quorate_member::primitive::cluster::ClusterView;
 use quorate_member::primitive::step::StepError;
@@ -183,8 +182,7 @@ fn blacklist(answer: &Value) -> Result<BTreeSet<String>, String> {
         .ok_or_else(|| format!("{BLACKLIST} has an entry that is not a key"))
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for Nostream {
     async fn read(&self) -> Result<Listing, String> {
         blacklist(&self.json(SETTINGS).await?).map(Listing::of)
@@ -206,8 +204,7 @@ impl BanList for Nostream {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for Nostream {
     async fn signals(&self, _action: &Action, _deadline: Duration) -> Option<Observation> {
         let health = self.json("/admin/health").await;

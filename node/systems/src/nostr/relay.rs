@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
 use quorate_member::primitive::ban::{
@@ -104,8 +103,7 @@ impl Relay {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for Relay {
     async fn read(&self) -> Result<Listing, String> {
         let mut found = self.list.read().await?;
@@ -171,8 +169,7 @@ impl BanList for Relay {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Detector for Relay {
     /// Finds the flooders and the proven forgers who are not listed yet.
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {

@@ -5,7 +5,6 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 use quorate_member::primitive::{DiskError, DiskRead, FileGroup, MemberReader, ReaderStyle};
@@ -115,8 +114,7 @@ pub(super) struct DirectoryReader {
     pub(super) probe: Probe,
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for DirectoryReader {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         if self.probe.presence(deadline).await != Presence::Somebody {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_member::host::patience;
 use quorate_member::host::program::{CallFailed, Output};
@@ -45,8 +44,7 @@ impl Postgres {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Replication for Postgres {
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {
         let answer = within(deadline, self.connect(member)?.read(&self.client.members())).await;

@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, data};
 use quorate_member::primitive::{
@@ -14,8 +13,7 @@ use quorate_proto::pb::v1::HostCheck;
 use super::driver::within;
 use super::{Postgres, disk};
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for Postgres {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         within(deadline, Box::pin(self.read_own(deadline))).await

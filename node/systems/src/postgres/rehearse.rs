@@ -4,7 +4,6 @@
 use std::fs;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::Role;
 use quorate_member::host::durable::ignore_missing;
@@ -22,8 +21,7 @@ use super::{ASK, Postgres, disk};
 
 const POLL: Duration = Duration::from_millis(250);
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl StartAlone for Postgres {
     async fn footprint(&self, _is_whole: bool) -> Result<Footprint, String> {
         let copies = self.forensic_dir.clone();

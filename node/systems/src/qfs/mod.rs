@@ -34,7 +34,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::remediation::Kind;
 use quorate_member::host::program::{CallFailed, Output, Program};
 use quorate_member::primitive::cluster::ClusterView;
@@ -199,8 +198,7 @@ impl QfsAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl ClusterView for QfsAdapter {
     async fn signals(&self, action: &Action, deadline: Duration) -> Option<Observation> {
         let witness = self.state(action, deadline).await.map(|state| state.witness());
@@ -208,8 +206,7 @@ impl ClusterView for QfsAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for QfsAdapter {
     async fn examine(
         &self,

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Fork, Reading, Role};
 use quorate_attest::remediation::Kind;
@@ -103,8 +102,7 @@ impl QfsAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for QfsAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let last = self.own.last.borrow().clone();

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
@@ -383,8 +382,7 @@ impl Reader {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for Reader {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let unset = "the probe has no address of Redis; set [probe] address to redis://HOST:PORT";

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::StartKind;
@@ -88,8 +87,7 @@ impl FileAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl StartAlone for FileAdapter {
     async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
         Box::pin(self.examine_member(request)).await

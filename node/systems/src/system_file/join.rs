@@ -174,8 +174,7 @@ impl Joins for FileAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Membership for Joining<'_> {
     async fn prepare(&mut self, step: &Step) -> Result<(), String> {
         let it = self.adapter;

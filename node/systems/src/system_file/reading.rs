@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Once;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::data::Start;
 use quorate_attest::reading::health::{Peer, Trouble};
@@ -53,8 +52,7 @@ pub(super) struct Details {
     pub(super) files: Listing,
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for FileAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         // The command that reads the disk may start the program, whose answers are not the member's.

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
@@ -113,8 +112,7 @@ impl FileAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Operations for FileAdapter {
     async fn examine(
         &self,

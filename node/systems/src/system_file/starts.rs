@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::start::StartKind;
 use quorate_member::host::pending::Pending;
@@ -10,8 +9,7 @@ use quorate_member::primitive::starts::{StartProfile, StartStep, Starts};
 
 use super::adapter::{FileAdapter, PATIENCE};
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Starts for FileAdapter {
     fn profile(&self) -> StartProfile {
         let file = &self.here.file;

@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
@@ -268,8 +267,7 @@ pub struct UnknownKind {
     pub word: String,
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Adapter for ExecAdapter {
     fn describe(&self) -> Description {
         let system = self.caller.name();
@@ -338,8 +336,7 @@ impl Adapter for ExecAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Position for ExecAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         let request = untargeted("position", Kind::DeclareDead);
@@ -347,8 +344,7 @@ impl Position for ExecAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Detector for ExecAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if !self.finds.contains(&kind) {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{FORKS_MAX, Fork, Reading};
 use quorate_attest::remediation::Kind;
@@ -73,8 +72,7 @@ impl ExecAdapter {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl MemberReader for ExecAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         self.read("read", deadline).await

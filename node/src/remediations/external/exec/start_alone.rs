@@ -8,7 +8,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
@@ -178,8 +177,7 @@ impl ByFlag {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl StartAlone for ByFlag {
     /// The program compares the data, and makes its own test write.
     async fn observe(&self, attempt: &Attempt, depth: Depth, within: Duration) -> Seen {
@@ -216,8 +214,7 @@ impl StartAlone for ByFlag {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Starts for ByFlag {
     fn profile(&self) -> StartProfile {
         let (needs, begins_history) = (self.starts.clone(), self.new_history);

@@ -136,8 +136,7 @@ impl<'a> Joining<'a> {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Membership for Joining<'_> {
     async fn prepare(&mut self, _: &Step) -> Result<(), String> {
         self.etcd.forget_peers()

@@ -173,8 +173,7 @@ impl Joining<'_> {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl Membership for Joining<'_> {
     async fn remove(&mut self, id: u64, end: Instant) -> Result<(), String> {
         self.take_out(id, end).await.map_err(|stuck| {

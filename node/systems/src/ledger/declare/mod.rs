@@ -19,7 +19,6 @@ mod write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_attest::id::Digest;
 use quorate_member::copies::Copies;
 use quorate_member::host::program::Program;
@@ -95,8 +94,7 @@ impl Recoverable {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl StartAlone for Recoverable {
     async fn examine(&self, request: &Request<'_>) -> Result<(Witness, Preflight), PrepareRefused> {
         let declaration = Declaration::of(request.action, request.declared)?;

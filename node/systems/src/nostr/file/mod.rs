@@ -16,7 +16,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use quorate_member::host::program::{Program, Stdout};
 use quorate_member::peers::Peers;
 use quorate_member::primitive::ban::{
@@ -169,8 +168,7 @@ impl DenyFile {
     }
 }
 
-#[async_trait]
-#[quorate_macros::cache_send_proofs]
+#[quorate_macros::async_impl]
 impl BanList for DenyFile {
     async fn read(&self) -> Result<Listing, String> {
         let listed = self.on_disk(Store::read).await?;
