@@ -225,10 +225,9 @@ impl Adapter for Halts {
     }
 
     async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
-        let Case { action, plan, deadline, .. } = case;
+        let action = case.action;
         if let Some(modes) = self.instead(action.kind, self.is_halted()) {
-            let prepared = modes.prepare(action, plan, deadline).await?;
-            return Ok(Assessment::new(prepared.witness, prepared.preconditions));
+            return modes.assess(case).await;
         }
         self.check_request(action)?;
         let fact =

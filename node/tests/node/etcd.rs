@@ -585,6 +585,29 @@ async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
     assert_eq!(verdict.effect, Effect::Ineffective, "it has no quorum: {verdict:?}");
 }
 
+#[tokio::test]
+async fn a_judged_restart_keeps_the_warnings_and_the_estimate_of_its_program() {
+    let answer = r#"{"witness":{"run":"1"},"changes":["run"],"estimate_ms":7000,
+        "preconditions":[{"name":"own","held":true}],"warnings":["clients reconnect"]}"#;
+    let directory = tempfile::tempdir().expect("directory");
+    let body = format!("cat >/dev/null; echo '{answer}'");
+    let program = crate::common::program::script(directory.path(), "program", &body);
+    let command = vec![program.to_string_lossy().into_owned()];
+    let exec = quorate_node::adapters::ExecAdapter::new(command, &["restart".into()]);
+    let etcd: Arc<dyn Adapter> = adapter(nowhere().await);
+    let judge = quorate_node::adapters::RestartJudge::among([&etcd]).expect("a judge");
+    let judged = judge.around(Arc::new(exec.expect("an adapter")));
+
+    let restart = action_with(Kind::Restart, "member:n1", &[]);
+    let plan = plan_of(&"etcd".parse().expect("an adapter"), &restart);
+    let found = judged.preflight(&restart, &plan, SOON).await.expect("measured");
+    assert_eq!(found.warnings, ["clients reconnect"]);
+    assert_eq!(found.estimate, Some(Duration::from_secs(7)));
+    // The program's two preconditions come first, and then the judge's.
+    assert_eq!(found.preconditions[0].name, "own");
+    assert!(found.preconditions.len() > 2, "{found:?}");
+}
+
 /// It would call a re-admission effective on whichever host: that is the gate's to execute, which looks.
 #[tokio::test]
 async fn the_adapter_leaves_readmission_to_the_gate() {

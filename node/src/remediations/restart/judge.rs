@@ -108,13 +108,14 @@ impl Adapter for JudgedRestart {
     }
 
     async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
-        let Case { action, plan, deadline, .. } = case;
         let (own, examined) = tokio::join!(
-            self.restarter.prepare(action, plan, deadline),
-            self.judge.before(action, None, deadline)
+            self.restarter.assess(case),
+            self.judge.before(case.action, None, case.deadline)
         );
-        let (own, (witness, conditions)) = (own?, examined?);
-        Ok(Assessment::new(witness.merged(&own.witness), [own.preconditions, conditions].concat()))
+        let (mut own, (witness, conditions)) = (own?, examined?);
+        own.witness = witness.merged(&own.witness);
+        own.preflight.preconditions.extend(conditions);
+        Ok(own)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
