@@ -123,18 +123,14 @@ impl Adapter for SystemAdapter {
         let system = &self.system;
         let own = Roles {
             cluster: system.cluster.as_deref(),
-
             detector: system.detector.as_deref(),
-
             reader: system.reader.as_deref(),
             starts: system.starts.as_deref(),
             chain: system.chain.as_deref(),
             others: system.others.as_ref(),
-
             rehearsal: system.rehearsal.as_deref(),
             snapshots: system.snapshots.as_ref(),
             joins: system.joins.clone(),
-
             restarts: system.restarts.as_deref(),
             ..Roles::default()
         };

@@ -347,7 +347,7 @@ impl Adapter for Isolate {
         }
     }
 
-    /// Observers call this too, so it leaves out what only the executor needs.
+    /// Observers call this too, so only a preflight checks what the executor needs.
     async fn assess(&self, case: Case<'_>) -> Result<Assessment, PrepareRefused> {
         let member = self.member(case.action)?;
         let condition = if case.action.kind == Kind::IsolateMember {
