@@ -119,6 +119,12 @@ fn folders_that_begin_watched_leave_their_mode_to_system_arm_and_have_the_system
     assert_eq!(file["cluster"]["kv"].get("armed"), None);
     assert_eq!(file["cluster"]["kv"]["system"].as_str(), Some("consul"));
     assert_eq!(read("cluster-kv.system.toml"), read("agent-n1/system-file.toml"));
+
+    // The manual's next step is to add a sink, after which `init` is still safe to repeat.
+    let edited = read("quorate.toml") + "[sink.log]\ntype = 'exec'\ncommand = ['/bin/true']\n";
+    fs::write(prod.join("quorate.toml"), &edited).expect("written");
+    quorate(&[&init[..], &["--members", MEMBERS, "--watch"]].concat()).good();
+    assert_eq!(read("quorate.toml"), edited);
 }
 
 #[test]

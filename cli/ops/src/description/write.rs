@@ -143,7 +143,7 @@ impl Sketch {
         })
     }
 
-    /// Returns whether the file at `path` says the same, apart from keys that operators have added to it.
+    /// Returns whether the file at `path` says the same, apart from the keys and first sinks that operators add to it.
     pub fn is_like(&self, path: &Path) -> bool {
         let other = files::read_edited(path).ok().and_then(|text| text.parse::<Table>().ok());
         let Some((mut other, own)) = other.zip(self.0.parse::<Table>().ok()) else { return false };
@@ -154,6 +154,9 @@ impl Sketch {
             if let Some(table) = table.as_table_mut() {
                 table.retain(|key, _| key != "request" && (has_key || key != "key"));
             }
+        }
+        if !own.contains_key("sink") {
+            other.remove("sink");
         }
         other == own
     }
