@@ -69,6 +69,9 @@ audit
 # Neither rejoin has waited for a veto by chen. Ana proposes them, as the first signer by name.
 if grep 'waiting: .*veto' ana.log ben.log; then exit 1; fi
 [ "$(grep -c '^params .*accept-loss 0; contents empty' ana.log)" = 2 ]
+# The file and the charter have changed since that host joined.
+up_on new2 n2
+eventually has_two_followers
 cat new2/*.pid > pids
 up_on new2 n2 -o json | jq -e '.changed == false'
 cat new2/*.pid | cmp - pids
