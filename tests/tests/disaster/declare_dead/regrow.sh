@@ -76,6 +76,7 @@ cat new2/*.pid > pids
 up_on new2 n2 -o json | jq -e '.changed == false'
 cat new2/*.pid | cmp - pids
 
-quorate notify test script || true  # The old coordinator has no such sink.
+# The old coordinator has no such sink.
+for id in 4 6; do quorate notify test script --coordinator "$id"; done
 for folder in new?/coordinator; do grep -q quorate.test "$folder/pages"; done
 echo passed
