@@ -49,6 +49,14 @@ Examples:
 `quorate charter show --settings` lists the names. CLUSTER/NAME sets a value for one cluster, and
 the value `unset` removes an optional one.")]
     Set(edit::SetArgs),
+    /// Show an amendment that another operator has shared, sign it, and submit it or pass it on
+    #[command(after_help = "\
+Examples:
+  quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100
+  quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100 --confirm=example.org/prod
+
+This is `quorate sign ID` for an amendment, with the options for scripts.")]
+    Approve(signing::ApproveArgs),
     /// Set the log's time back to this host's clock, after the coordinators' clocks ran ahead
     #[command(after_help = "\
 Examples:
@@ -136,6 +144,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Show(args) if args.settings => edit::settings(args.file.as_deref(), env).await,
         Verb::Show(args) => show(&args, env).await,
         Verb::Set(args) => edit::set(&args, env).await,
+        Verb::Approve(args) => Box::pin(signing::approve(&args, env)).await,
         Verb::ResetTime(args) => {
             args.drafting.run(|old| reset_time(old, args.upgrade, env), env).await
         }

@@ -75,7 +75,7 @@ mod tests {
         let (commands, flags) = count(&common::fold(Cli::command()));
         // The top-level page also has `--help`, `--version` and the hidden `--off-until-armed`.
         let flags = flags + common::options().get_arguments().count() + 3;
-        assert!(commands <= 96 && flags <= 450, "{commands} commands and {flags} flags");
+        assert!(commands <= 97 && flags <= 450, "{commands} commands and {flags} flags");
     }
 
     #[test]

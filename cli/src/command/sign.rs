@@ -11,12 +11,11 @@ use quorate_ops::mailbox::Mailboxes;
 use quorate_ops::permit::REQUEST_PREFIX;
 use quorate_ops::round::{Kind, Round, Source, kind_of};
 use quorate_ops::signing::Signer;
-use quorate_proto::pb::v1::Expectations;
 
 use super::recover::PlanSigningArgs;
 use super::round::{self, Order, Outlet, STANDARD, Screen};
 use super::{charter, hosts, permit, recover, vote};
-use crate::args::{Expect, Mutation};
+use crate::args::Mutation;
 use crate::env::Env;
 use crate::exit::CommandResult;
 
@@ -68,8 +67,6 @@ pub(crate) struct SignArgs {
     /// The charter to verify --state or a permit's --abort with [default: the context's]
     #[arg(long, value_name = "FILE")]
     pub(super) charter: Option<PathBuf>,
-    #[command(flatten)]
-    pub(super) expect: Expect,
 }
 
 impl SignArgs {
@@ -89,7 +86,6 @@ impl SignArgs {
         let is_guarded = matches!(kind, Kind::Plan | Kind::HostPermit);
         let is_printed = self.outlet.out.as_ref().is_some_and(|out| out == STANDARD);
         let needs_file = is_guarded || matches!(kind, Kind::Proposal | Kind::Vote);
-        let expects = self.expect.message(None) != Expectations::default();
         let options = [
             ("--out", self.outlet.out.is_some(), !(is_shared || is_printed && kind == Kind::Plan)),
             ("--share", self.outlet.share, !needs_file),
@@ -98,7 +94,6 @@ impl SignArgs {
             ("--stays-off", self.stays_off, matches!(kind, Kind::Plan | Kind::Proposal)),
             ("--reject", self.reject, kind == Kind::Proposal),
             ("--previous", self.previous.is_some(), kind == Kind::Charter && !is_shared),
-            ("an --expect option", expects, kind == Kind::Charter && is_shared),
             ("--playbook", !self.playbooks.is_empty(), kind == Kind::Charter),
             ("--state", self.state.is_some(), kind == Kind::StartRequest),
             ("--charter", self.charter.is_some(), self.state.is_some() || kind == Kind::HostPermit),

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::CharterId;
 use quorate_attest::shell;
@@ -13,12 +14,24 @@ use quorate_ops::round::{Round, Source};
 use quorate_proto::pb::v1::AmendCharterResponse;
 
 use super::{Submission, base, review, send, warn};
-use crate::args::Mutation;
+use crate::args::{Expect, Mutation};
 use crate::command::round;
 use crate::command::sign::SignArgs;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::settlement::ATTEST_ONE_WRITER;
+
+/// Arguments of `charter approve`.
+#[derive(Debug, Args)]
+pub(crate) struct ApproveArgs {
+    /// The amendment's id, as its first signer's command has printed it
+    id: CharterId,
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    submission: Submission,
+}
 
 /// How far an amendment has come.
 pub(super) enum Progress {
@@ -100,8 +113,8 @@ pub(super) async fn pass_on(
             let needs = round.missing().map(|it| format!(": it needs {it}")).unwrap_or_default();
             env.printer
                 .say(format!("The amendment is not in force yet{needs}. The next one runs:"));
-            let sign = shell::quorate("sign").argument(round.id());
-            env.printer.say(format!("  {sign}"));
+            let approve = shell::quorate("charter approve").argument(round.id());
+            env.printer.say(format!("  {approve}"));
         }
         Progress::InForce(answer) => env.printer.print(&*answer)?,
     }
@@ -142,13 +155,23 @@ pub(super) async fn advance(
     Ok(Progress::InForce(Box::new(send(round.signed(), &confirmed, None, &inner).await?.result)))
 }
 
-/// Shows the amendment that another operator has shared, signs it, and submits it or passes it on.
+/// Runs `charter approve` with the options of `sign`.
 pub(in crate::command) async fn sign_shared(
     id: CharterId,
     args: &SignArgs,
     env: &Env,
 ) -> CommandResult {
-    let (session, old) = (env.session()?, base(None, env).await?);
+    let submission = Submission {
+        mutation: Mutation { dry_run: args.dry_run, request_id: None },
+        expect: Expect::default(),
+        confirmation: args.signing.confirmation.clone(),
+        playbooks: args.playbooks.clone(),
+    };
+    approve(&ApproveArgs { id, key: args.signing.key.clone(), submission }, env).await
+}
+
+pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
+    let (session, old, id) = (env.session()?, base(None, env).await?, args.id);
     if old.id() == id {
         env.printer.say("This amendment is in force already.");
         return Ok(Exit::Ok);
@@ -159,11 +182,5 @@ pub(in crate::command) async fn sign_shared(
         Failure::usage(format!("no mailbox holds {id} as an amendment of epoch {}", old.epoch))
             .help("ask its first signer to repeat their command with --share")
     })?;
-    let submission = Submission {
-        mutation: Mutation { dry_run: args.dry_run, request_id: None },
-        expect: args.expect.clone(),
-        confirmation: args.signing.confirmation.clone(),
-        playbooks: args.playbooks.clone(),
-    };
-    pass_on(&old, round, args.signing.key.as_slice(), &submission, env).await
+    pass_on(&old, round, args.key.as_slice(), &args.submission, env).await
 }

@@ -15,7 +15,7 @@ eventually quorate log export > /dev/null
 sleep 3
 stop hosts/coordinator-1
 eventually says 'not in force yet' on_machine ana quorate charter set grace=90s --share "--confirm=$NETWORK"
-read -ra APPROVE < <(grep 'quorate sign sha256:' said)
+read -ra APPROVE < <(grep 'quorate charter approve' said)
 exits 6 on_machine ben "${APPROVE[@]}"
 has 'Signed by ana.*grace'
 on_machine ben "${APPROVE[@]}" "--confirm=$NETWORK"
