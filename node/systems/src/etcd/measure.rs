@@ -3,6 +3,7 @@
 //! The cluster id is not used, because two survivors that were each forced into a new cluster share
 //! it. Hashes are compared at one revision, and only between equal compactions.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_member::primitive::{Measure, Witness};
@@ -97,6 +98,14 @@ impl MemberState {
     }
 }
 
+/// Returns one voter for each peer address. etcd 3.4's restore leaves the snapshot's members in the store, where they
+/// stand beside their successors for good.
+pub(super) fn distinct_voters(members: &[Member]) -> impl Iterator<Item = &Member> {
+    let mut seen = BTreeSet::new();
+    let voters = members.iter().filter(|member| !member.is_learner);
+    voters.filter(move |&voter| voter.peer_urls.is_empty() || seen.insert(&voter.peer_urls))
+}
+
 /// `id:name:voter:peer,peer`, without blanks: etcd's names are no words of ours.
 fn line(member: &Member) -> String {
     let role = if member.is_learner { "learner" } else { "voter" };
@@ -150,4 +159,22 @@ pub(super) fn loss(before: &Witness, now: &MemberState) -> Option<String> {
     let ((then, _), (now, _)) = was.hash.zip(held.hash).filter(|(was, now)| was.1 == now.1)?;
     ((held.keys, now) != (was.keys, then))
         .then(|| format!("the keys of revision {} hash to {now}, before to {then}", was.revision))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_member_that_a_restore_has_left_in_the_store_is_not_counted_twice() {
+        let member = |id, name: &str| Member {
+            id,
+            name: name.to_owned(),
+            peer_urls: vec![format!("http://{name}:2380")],
+            ..Member::default()
+        };
+        let learner = Member { is_learner: true, ..member(4, "n3") };
+        let stored = [member(1, "n1"), member(2, "n2"), member(3, "n1"), learner, member(5, "n3")];
+        assert_eq!(Vec::from_iter(distinct_voters(&stored).map(|it| it.id)), [1, 2, 5]);
+    }
 }

@@ -10,7 +10,7 @@ use quorate_member::primitive::{Action, Precondition, PrepareRefused, Witness};
 use tokio::task::JoinSet;
 
 use super::client::{CallFailed, Contact};
-use super::measure::{MemberState, revision_of};
+use super::measure::{MemberState, distinct_voters, revision_of};
 use super::{EtcdAdapter, Liveness};
 
 const ASK: Duration = Duration::from_secs(1);
@@ -19,8 +19,7 @@ impl EtcdAdapter {
     /// Counts the voters of the member's store, and those that would not run after its restart.
     async fn count_voters(&self, each: Duration) -> Voters {
         let stored = self.stored().await.map(|it| it.members).unwrap_or_default();
-        let mut voters: Vec<String> =
-            stored.into_iter().filter(|it| !it.is_learner).map(|it| it.name).collect();
+        let mut voters = Vec::from_iter(distinct_voters(&stored).map(|it| it.name.clone()));
         if voters.is_empty() {
             voters = self.peers().into_keys().chain([self.member.clone()]).collect();
         }

@@ -18,7 +18,7 @@ use quorate_proto::foreign::etcd::{AlarmType, Member};
 use super::EtcdAdapter;
 use super::act::{heights, least_raise};
 use super::client::{CallFailed, Contact};
-use super::measure::MemberState;
+use super::measure::{MemberState, distinct_voters};
 use super::scrub::{ON_REQUEST, SMALL_BYTES};
 use super::settings::{
     EtcdSettings, FORCE_NEW_CLUSTER, etcd_config_file, etcd_program, with_etcd_settings,
@@ -452,7 +452,7 @@ fn rosters(declared: &Declared, own: &OwnState, measured: &MemberState) -> Resul
 /// and no gate keeps them from starting.
 pub(super) fn roster(declared: &Declared, members: &[Member]) -> Result<String, String> {
     let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
-    let voters = || members.iter().filter(|member| !member.is_learner);
+    let voters = || distinct_voters(members);
     let names: Vec<&String> = voters().map(|voter| &voter.name).collect();
     let others: Vec<&Member> = voters().filter(|voter| !listed.contains(&&voter.name)).collect();
     // Where etcd's names are not the charter's, only the numbers can be compared.
