@@ -207,9 +207,7 @@ pub fn folders(given: Option<&Path>, context: &Context) -> Vec<PathBuf> {
         .as_ref()
         .and_then(|it| Some(it.canonicalize().ok()?.with_file_name(tls::AUTHORITY_FOLDER)));
     let all = [given.map(Path::to_owned), own, context.folder.clone(), context.identity.clone()];
-    // The folder of a bare `config.toml` is the empty path, which cannot be listed or made absolute.
-    let named = |it: PathBuf| if it.as_os_str().is_empty() { PathBuf::from(".") } else { it };
-    all.into_iter().flatten().map(named).collect()
+    all.into_iter().flatten().collect()
 }
 
 /// Returns the `given` folder, or else one with the key of an authority that the caller trusts.

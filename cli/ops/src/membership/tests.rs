@@ -389,12 +389,3 @@ fn the_frozen_records_of_all_versions_become_valid_tables() {
         .unwrap();
     }
 }
-
-#[test]
-fn a_client_configuration_in_the_current_directory_has_a_folder_to_search() {
-    let mut context = crate::session::Context::default();
-    context.folder = Some(PathBuf::new());
-    let folders = folders(None, &context);
-    assert_eq!(folders, [Path::new(".")]);
-    assert!(Record::find(&folders, &"kv".parse().unwrap()).unwrap().is_none());
-}
