@@ -125,7 +125,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing amendment round permit audit evidence checklist \
-         upgrade deployment renewal background install door join description membership settle host local proposal advice draft incarnation declare_dead hosts backup doctor \
+         upgrade deployment renewal background install door admission description membership settle host local proposal advice draft incarnation declare_dead hosts backup doctor \
          guide",
     ),
     (
@@ -525,6 +525,7 @@ fn openraft_is_named_only_in_the_store_and_the_raft_layer() {
         path.starts_with("coordinator/store/")
             || path.starts_with("coordinator/src/replica/raft/")
             || path.starts_with("coordinator/src/replica/handle/")
+            || path == "tests/rig/src/solo.rs"
             || path == "tests/tests/architecture.rs"
     };
     for path in found {
