@@ -139,6 +139,10 @@ fn floors(
     if out.is_empty() || refusals.is_empty() {
         return;
     }
+    // Without a quorum the survivors are idle too, and the lost members may have no known health.
+    let lost = Vec::from_iter(members.iter().copied().filter(|it| it.health() != MemberState::Up));
+    let has_quorum = size - lost.len() >= charter.quorum_kind(name).of(size);
+    let out = if has_quorum || lost.is_empty() { out } else { lost };
     let out = out.iter().map(|it| it.member.as_str()).collect::<Vec<_>>().join(", ");
     let message = format!("without {out}, the rule {}", refusals.join(", and "));
     let fix = format!("repair {out}, or lift a rule for one proposal with `quorate override sign`");
