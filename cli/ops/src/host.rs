@@ -14,6 +14,7 @@ mod settings;
 mod turn;
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs as _};
 use std::path::PathBuf;
 
@@ -134,7 +135,12 @@ impl<'a> Host<'a> {
                 .and_then(|()| quorate_platform::file::check_writable(&directory)),
         };
         prepared.map_err(|why| {
-            Failure::file(&directory, why).help("repeat this command with sudo, or add --into DIR")
+            let help = if matches!(why.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) {
+                "free space on that volume, and repeat this command"
+            } else {
+                "repeat this command with sudo, or add --into DIR"
+            };
+            Failure::file(&directory, why).help(help)
         })?;
         let directory = directory.canonicalize().unwrap_or(directory);
         let lock =

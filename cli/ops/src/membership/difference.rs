@@ -309,7 +309,7 @@ impl<'a> Plan<'a> {
                 format!("the host {name} has no key for its {roles}: nothing waits at {door}");
             self.missing.push(self.file.refuse(host.line, why).help(format!(
                 "run `sudo quorate up` on {name} with this file; if you cannot reach it, add the \
-                 `request` that it prints"
+                 `request` that it prints. If {name} has moved, correct its address in this file"
             )));
         }
         kept.filter(|_| !brings_coordinator)
