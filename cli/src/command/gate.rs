@@ -516,9 +516,8 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         ),
         Refusal::Unlisted { .. } => closed("unlisted", &words).help(NEW_KEY),
         Refusal::Unsettled { .. } => closed("unsettled", &words).help(SETTLE),
-        Refusal::Data(wrong) => {
-closed(&wrong.class.to_string(), &wrong.to_string()).help(data::next_step(wrong, config))
-}
+        Refusal::Data(wrong) => closed(&wrong.class.to_string(), &wrong.to_string())
+            .help(data::next_step(wrong, config)),
         Refusal::Loss { why, .. } => closed("loss", &words).help(why.next_step()),
         Refusal::Alarm { .. } => closed("alarm", &words).help(
             "investigate which coordinators signed both heads, then enrol a new journal for \
