@@ -211,8 +211,11 @@ impl Host<'_> {
                     return Ok(());
                 }
                 let what =
-                    format!("{name} has a coordinator at {wanted}, but this machine that at {own}");
-                Err(differs(self.own.line, what))
+                    format!("{name} has a coordinator at {wanted}, but this machine's is at {own}");
+                Err(self.file.refuse(self.own.line, what).help(
+                    "correct the file or --host. If the host has moved, stop its coordinator and add \
+                     --replace=coordinator, which sets that folder aside and keeps the agent",
+                ))
             }
             // A host may lose one role, but one that has none of its own left is another host.
             _ if !is_wanted && !has_other_role() => {
