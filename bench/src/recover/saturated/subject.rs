@@ -70,7 +70,8 @@ impl Subject {
             Fault::HungMember | Fault::Nothing => {
                 std::fs::create_dir(&root).with_context(|| root.display().to_string())?;
                 let (binary, root) = (binary.to_owned(), root.clone());
-                let guarded = spawn_blocking(move || Guarded::start(&binary, &root, &[])).await?;
+                let guarded =
+                    spawn_blocking(move || Guarded::replicated(&binary, &root, &[])).await?;
                 System::Redis(Arc::new(guarded))
             }
             Fault::LostHosts => {

@@ -1,4 +1,6 @@
-//! One of three Redis servers is frozen with SIGSTOP. The figure is the time until it serves again.
+//! A replica of Redis is frozen with SIGSTOP. The figure is the time until it serves again.
+//!
+//! A server that never saves would not do: automation accepts no loss, and may not know that it holds no key.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ pub(super) const SCENARIO: Scenario =
     Scenario { name: "hung-restart", figure: "hung_restart_seconds", limit: 45.0, measure };
 
 fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
-    Ok(recover(&Guarded::start(quorate, directory, &[]))?.as_secs_f64())
+    Ok(recover(&Guarded::replicated(quorate, directory, &[]))?.as_secs_f64())
 }
 
 /// Freezes `n2`, and returns the time until its replacement answers. Blocks the thread.
