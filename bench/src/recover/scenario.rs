@@ -237,7 +237,14 @@ pub(super) async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)
             site.start_coordinator_beside(at)?;
         }
         site.start_agent(at)?;
-        site.succeed(Some(at), &["agent", "start-member", "--config", &site.agent_config(at)]).await
+        let start = ["agent", "start-member", "--config", &site.agent_config(at)];
+        loop {
+            match site.succeed(Some(at), &start).await {
+                // The gate gives up before a new agent has verified a long log.
+                Err(refused) if refused.to_string().contains("GATE_CLOSED") => sleep(POLL).await,
+                started => break started,
+            }
+        }
     }))
     .await?;
     until_full_size(site).await;
