@@ -21,8 +21,8 @@ use quorate_platform::key_file;
 
 use super::draft::{id_of, listed};
 use super::grant::{Grant, Part};
-use super::keys::key_name;
 use super::party_folder::OwnAuthority;
+use crate::deployment::key_name;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{clock, files, tls};
 

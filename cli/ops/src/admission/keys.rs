@@ -15,6 +15,7 @@ use quorate_platform::key_file;
 use super::accept::{has_files, used};
 use super::party_folder::OwnAuthority;
 use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request};
+use crate::deployment::key_name;
 use crate::failure::Failure;
 use crate::signing::Signer;
 use crate::{files, tls};
@@ -34,15 +35,6 @@ pub struct Roles {
     pub authority: Option<PathBuf>,
     /// Whether the operator's key may only vote.
     pub only_votes: bool,
-}
-
-/// Returns the file name of a role's signing key.
-pub(crate) const fn key_name(role: Role) -> &'static str {
-    match role {
-        Role::Coordinator => "cosign.pem",
-        Role::Agent => "vote.pem",
-        Role::Operator | Role::Reader | Role::Alertmanager => "key.pem",
-    }
 }
 
 /// Returns whether a process has locked a file of the default data directory.

@@ -26,7 +26,7 @@ pub use cluster::{Cluster, Describe};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub use keys::Roles;
-pub(crate) use keys::{is_in_use, key_name};
+pub(crate) use keys::is_in_use;
 pub use line::RequestLine;
 pub use newcomer::{Admission, Newcomer};
 pub use remote::{check_successor, enrol, signed_charter, standing};

@@ -33,8 +33,8 @@ pub(crate) use cluster::any_of;
 pub use cluster::{ClusterOptions, NamedMember, check_cluster, distinct};
 pub use config::{agent_addresses, free_listener, member_endpoint};
 pub use warnings::warning_lines;
-pub(crate) use write::folder_name;
 pub use write::{enrol, write};
+pub(crate) use write::{folder_name, key_name};
 
 use crate::failure::Failure;
 

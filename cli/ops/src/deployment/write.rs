@@ -23,9 +23,17 @@ use quorate_platform::key_file;
 use super::charter::{Keys, first};
 use super::verify::verify;
 use super::{Deployment, Member, SETUP_FILE, config};
-use crate::admission::key_name;
 use crate::failure::{Failure, chain};
 use crate::{amendment, files, tls};
+
+/// Returns the file name of a role's signing key.
+pub(crate) const fn key_name(role: Role) -> &'static str {
+    match role {
+        Role::Coordinator => "cosign.pem",
+        Role::Agent => "vote.pem",
+        Role::Operator | Role::Reader | Role::Alertmanager => "key.pem",
+    }
+}
 
 /// Writes `deployment` to `directory`, which must not exist. Returns its charter.
 ///

@@ -14,8 +14,9 @@ use quorate_platform::{file, key_file};
 
 use super::{Host, Report};
 use crate::admission::accept::{UNFINISHED, has_files};
-use crate::admission::{is_in_use, key_name};
+use crate::admission::is_in_use;
 use crate::background::Folder;
+use crate::deployment::key_name;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::session::{Options, Session};
 use crate::{clock, files, tls};

@@ -11,9 +11,9 @@ use quorate_platform::identity::Role;
 use quorate_platform::{file, key_file};
 use quorate_proto::names::last;
 
-use crate::admission::{CoordinatorRole, Grant, Issuer, Newcomer, Roles, key_name};
+use crate::admission::{CoordinatorRole, Grant, Issuer, Newcomer, Roles};
 use crate::background::{Folder, check_free};
-use crate::deployment::{HostPort, config, folder_name};
+use crate::deployment::{HostPort, config, folder_name, key_name};
 use crate::description::{DeploymentFile, Files, Surroundings, client_config};
 use crate::failure::{Failure, LocalReason};
 use crate::files::notify::Secrets;
