@@ -112,8 +112,9 @@ fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_file_keeps
 fn folders_that_begin_watched_leave_their_mode_to_system_arm_and_have_the_system_file() {
     let directory = tempfile::tempdir().expect("a directory");
     let prod = directory.path().join("prod");
-    let init = ["init", text(&prod), "--network=q.org", "--cluster=kv", "--system=consul"];
-    quorate(&[&init[..], &["--members", MEMBERS, "--watch"]].concat()).good();
+    let mut init = vec!["init", text(&prod), "--watch", "--network=q.org", "--cluster=kv"];
+    init.extend(["--system=consul", "--members", MEMBERS, "--data-dir=/srv/{member}"]);
+    quorate(&init).good();
     let read = |name| fs::read_to_string(prod.join(name)).expect(name);
     let file: toml::Table = read("quorate.toml").parse().expect("TOML");
     assert_eq!(file["cluster"]["kv"].get("armed"), None);
@@ -123,7 +124,7 @@ fn folders_that_begin_watched_leave_their_mode_to_system_arm_and_have_the_system
     // The manual's next step is to add a sink, after which `init` is still safe to repeat.
     let edited = read("quorate.toml") + "[sink.log]\ntype = 'exec'\ncommand = ['/bin/true']\n";
     fs::write(prod.join("quorate.toml"), &edited).expect("written");
-    quorate(&[&init[..], &["--members", MEMBERS, "--watch"]].concat()).good();
+    quorate(&init).good();
     assert_eq!(read("quorate.toml"), edited);
 }
 
