@@ -10,6 +10,7 @@ mod admission;
 mod certificates;
 mod daemons;
 mod folder;
+mod member_data;
 mod settings;
 mod turn;
 
@@ -161,6 +162,7 @@ impl<'a> Host<'a> {
         // All folders are checked before the first is changed, so a file that contradicts them changes nothing.
         for folder in &kept {
             Box::pin(self.check(folder)).await?;
+            self.check_member_data(folder)?;
         }
         self.set_aside(&replaced, &mut report)?;
         let is_new =

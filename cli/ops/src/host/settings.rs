@@ -6,7 +6,7 @@
 //! until the file changes that key.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::CoordinatorAddress;
 use quorate_platform::file::{self, Replace};
@@ -174,6 +174,12 @@ impl Update {
 
     pub(crate) fn changes_settings(&self) -> bool {
         !self.edits.is_empty()
+    }
+
+    /// Returns the text that it would write to `path`.
+    pub(super) fn new_text(&self, folder: &Folder, path: &Path) -> Option<&str> {
+        let (_, _, new) = self.edits.iter().find(|(name, _, _)| folder.path.join(name) == path)?;
+        new.as_deref()
     }
 
     pub(super) fn describe(&self, folder: &Folder, is_dry_run: bool, report: &mut Report) {

@@ -21,4 +21,27 @@ for line in 'interval_ms = 700' 'failures = 7' 'automation = "off"'; do grep -qx
 echo 'probe.failures = 4' >> "$FILE"
 gives '.warnings | any(test("probe.failures")) | not' up "$host" --no-start
 grep -qx 'failures = 4' n1/agent/agent.toml
+
+# data_dir DIRECTORY: names the member's directory in the file.
+data_dir() { sed -i "/^data_dir /d; /^\[cluster\.kv\]/a data_dir = \"$PWD/$1/{member}\"" "$FILE"; }
+
+# The agent follows the member's data, and no mistyped directory.
+mkdir -p {etcd,empty}/n1
+data_dir etcd
+gives '.changed' up "$host" --no-start
+touch etcd/n1/db
+gives '.changed | not' up "$host" --no-start
+before=$(state_of n1)
+for wrong in etdc empty; do
+    data_dir "$wrong"
+    line=$(sed -n '/^data_dir /=' "$FILE")
+    for flag in --no-start --dry-run; do
+        refused "line $line: n1 has its data in" up "$host" "$flag"
+        [ "$(state_of n1)" = "$before" ]
+    done
+done
+mv etcd moved
+data_dir moved
+gives '.changed' up "$host" --no-start
+grep -qF "$PWD/moved" n1/agent/*.toml
 echo passed
