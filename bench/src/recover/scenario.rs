@@ -238,10 +238,13 @@ pub(super) async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)
         }
         site.start_agent(at)?;
         let start = ["agent", "start-member", "--config", &site.agent_config(at)];
+        let end = Instant::now() + SETUP_TIMEOUT / 2;
         loop {
             match site.succeed(Some(at), &start).await {
                 // The gate gives up before a new agent has verified a long log.
-                Err(refused) if refused.to_string().contains("GATE_CLOSED") => sleep(POLL).await,
+                Err(why) if why.to_string().contains("GATE_CLOSED") && Instant::now() < end => {
+                    sleep(POLL).await;
+                }
                 started => break started,
             }
         }
