@@ -164,7 +164,7 @@ pub(crate) fn create_directory<T>(
     unfinished: &Path,
     write: impl FnOnce(&Path) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    // Nobody has used the files of an earlier attempt.
+    // An earlier attempt never reached `path`, so its files are unused and may go.
     drop(fs::remove_dir_all(unfinished));
     let written = write(unfinished).and_then(|value| {
         let moved =
