@@ -87,17 +87,22 @@ impl Context {
         self.decision(cluster, number, false).await
     }
 
-    /// Returns at most `most` of the last decisions `among` some leaves, in log order.
+    /// Returns at most `most` of the last decisions `among` some leaves, in log order. They have the
+    /// cluster, kind and target that `request` asks for.
     pub(super) async fn last_decisions(
         &self,
         among: Range<u64>,
         most: usize,
+        request: &pb::ListDecisionsRequest,
     ) -> Result<Vec<LocatedDecision>, Status> {
         let (view, catalog) = (self.view()?, self.catalog.clone());
+        let pb::ListDecisionsRequest { cluster, kind, target, .. } = request.clone();
         off_runtime(move || {
             let mut indexes = Vec::new();
             leaves::backwards(&view, among.end, among.end - among.start, |index, bytes| {
-                indexes.extend((Kind::of_entry(bytes) == Some(Kind::Decision)).then_some(index));
+                let is_wanted = Kind::of_entry(bytes) == Some(Kind::Decision)
+                    && leaves::leaf_matches(bytes, &cluster, &kind, &target);
+                indexes.extend(is_wanted.then_some(index));
                 (indexes.len() >= most).then_some(())
             });
             indexes.reverse();

@@ -18,6 +18,7 @@ use tonic::Status;
 
 use super::{Context, show};
 use crate::signer::Certified;
+use crate::storage::catalog::field;
 
 /// The most leaves scanned for one answer.
 pub(crate) const SCAN_MAX: u64 = 20_000;
@@ -288,4 +289,12 @@ pub(crate) fn matches(proposal: &Proposal, cluster: &str, kind: &str, target: &s
         filter.is_empty() || filter == value.to_string()
     };
     same(cluster, &proposal.cluster) && same(kind, &proposal.kind) && same(target, &proposal.target)
+}
+
+/// Like [`matches`], for the proposal in a leaf. It only compares lines, because a list may pass over
+/// thousands of leaves.
+pub(super) fn leaf_matches(leaf: &[u8], cluster: &str, kind: &str, target: &str) -> bool {
+    let text = str::from_utf8(leaf).unwrap_or_default();
+    let same = |key, filter: &str| filter.is_empty() || field(text, key) == Some(filter);
+    same("cluster", cluster) && same("kind", kind) && same("target", target)
 }

@@ -238,7 +238,7 @@ impl Log for Context {
         let mut room = Room::of_page(page.size());
         while decisions.len() < page.size() && before > floor {
             if older.is_empty() {
-                older = self.last_decisions(floor..before, most).await?;
+                older = self.last_decisions(floor..before, most, &request).await?;
                 most = TOGETHER_MAX;
             }
             let Some(placed) = older.pop() else {

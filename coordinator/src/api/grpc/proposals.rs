@@ -342,8 +342,9 @@ fn ended(
     let mut found = Vec::new();
     let mut lowest = before.saturating_sub(leaves::SCAN_MAX);
     let is_full = leaves::backwards(view, before, leaves::SCAN_MAX, |index, bytes| {
-        if let Some(shown) = leaves::ended_proposal(index, bytes, full)
-            && wanted(&shown, request)
+        if leaves::leaf_matches(bytes, &request.cluster, &request.kind, &request.target)
+            && let Some(shown) = leaves::ended_proposal(index, bytes, full)
+            && has_wanted_state(&shown, request)
         {
             if !room.take(&shown) {
                 return Some(index + 1);
@@ -367,12 +368,8 @@ fn may_have_ended(request: &ListProposalsRequest) -> bool {
     request.states.is_empty() || !request.states.iter().all(lives)
 }
 
-fn wanted(shown: &pb::Proposal, request: &ListProposalsRequest) -> bool {
-    let same = |filter: &str, value: &str| filter.is_empty() || filter == value;
-    same(&request.cluster, &shown.cluster)
-        && same(&request.kind, &shown.kind)
-        && same(&request.target, &shown.target)
-        && (request.states.is_empty() || request.states.contains(&shown.state))
+fn has_wanted_state(shown: &pb::Proposal, request: &ListProposalsRequest) -> bool {
+    request.states.is_empty() || request.states.contains(&shown.state)
 }
 
 impl Context {
@@ -427,7 +424,7 @@ impl Context {
             open.sort_by_key(|open| (std::cmp::Reverse(open.opened()), open.id()));
             open.into_iter()
                 .map(|open| show::open_proposal(machine, open, now, full))
-                .filter(|shown| wanted(shown, &request))
+                .filter(|shown| has_wanted_state(shown, &request))
                 .collect()
         })
     }

@@ -126,8 +126,11 @@ impl Context {
     /// Returns the newest outcome whose report names `digest`.
     async fn who_names(&self, digest: Digest) -> Result<Option<Outcome>, Status> {
         let view = self.view()?;
+        let text = digest.to_string();
         off_runtime(move || {
             leaves::backwards(&view, view.size().get(), leaves::SCAN_MAX, |_, bytes| {
+                // Parsing thousands of leaves would take seconds.
+                str::from_utf8(bytes).ok().filter(|leaf| leaf.contains(&text))?;
                 match Leaf::parse(bytes) {
                     Ok(Leaf::Outcome(outcome)) => {
                         let named = outcome.report.statement.evidence.contains(&digest);
