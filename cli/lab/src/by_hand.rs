@@ -10,10 +10,11 @@ use quorate_proto::shell;
 use quorate_systems::system_file::StartOccasion;
 use toml::Value;
 
-use super::deploy::{MEMBER_LOG, on_each};
+use super::deploy::MEMBER_LOG;
 use super::hosts::PATIENCE;
 use super::member::PID_FILE;
 use super::subject::Step;
+use super::threads::on_each;
 use super::{Daemon, Host, Mode, Result, Site, failed};
 
 /// The file that exists from a person's stop until that person's start, or the next boot.

@@ -12,8 +12,9 @@ use quorate_member::profile::{ChainRecipe, PeerFault, TestNode};
 use quorate_proto::shell;
 use serde_json::Value;
 
-use super::deploy::{MEMBER_LOG, on_each};
+use super::deploy::MEMBER_LOG;
 use super::hosts::PATIENCE;
+use super::threads::on_each;
 use super::{Host, Result, SHARED, Site, failed};
 
 /// The validators' names, in the chain's order.

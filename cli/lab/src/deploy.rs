@@ -11,6 +11,7 @@ use quorate_systems::system_file::TestEvent;
 
 use super::hosts::PATIENCE;
 use super::subject::Step;
+use super::threads::on_each;
 use super::{CLUSTER, DEPLOYMENT, Host, MEMBERS, NETWORK, OPERATORS, Output, Result, Site};
 use super::{Mode, failed, timers};
 
@@ -38,15 +39,6 @@ const FIRST_START: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(500);
 /// The file to which `init` sends a member's output.
 pub(super) const MEMBER_LOG: &str = "/etc/quorate/agent/data/member.log";
-
-/// Runs `job` for all hosts at once.
-pub(super) fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
-    thread::scope(|scope| {
-        let jobs: Vec<_> = hosts.iter().map(|host| scope.spawn(|| job(*host))).collect();
-        jobs.into_iter()
-            .try_for_each(|job| job.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
-    })
-}
 
 impl Site {
     /// Repeats `check` until it passes. The error has its last objection.

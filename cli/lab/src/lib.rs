@@ -25,6 +25,7 @@ mod process;
 pub mod rehearsal;
 mod sandbox;
 mod subject;
+mod threads;
 mod timers;
 mod tryout;
 mod view;

@@ -3,7 +3,7 @@
 use quorate_proto::shell;
 use toml::{Table, Value};
 
-use super::deploy::on_each;
+use super::threads::on_each;
 use super::{CLUSTER, DEPLOYMENT, Host, NETWORK, Result, Site, failed, timers};
 
 /// The parties, in the order of their validators. Each name is also that of its operator and its folder.

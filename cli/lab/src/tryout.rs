@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use quorate_proto::shell;
 use quorate_systems::system_file::{Expected, FileCommand, SystemFile};
 
-use super::deploy::on_each;
 use super::subject::Step;
+use super::threads::on_each;
 use super::{Host, Lab, Mode, Output, Result, Site, Subject, failed};
 
 /// The time for which a command runs on a host without a cluster, where it may wait for ever.

@@ -26,8 +26,6 @@ mod violation;
 mod watch;
 
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
 
 use quorate_ops::clock::ms_of;
@@ -40,6 +38,7 @@ use self::report::EventKind;
 pub use self::report::{Entry, Gaps, Report, TestVerdict, Totals};
 use self::step::{History, Vocabulary};
 use self::violation::{Checked, Part};
+use crate::threads::share;
 use crate::{Lab, Subject};
 
 /// The histories to run.
@@ -136,48 +135,26 @@ impl<'a> Campaign<'a> {
     fn run_on<E: Engine<'a>>(
         &self,
         plan: CampaignPlan,
-        mut show: impl FnMut(&Entry),
+        show: impl FnMut(&Entry),
     ) -> Result<Report, Failure> {
         let jobs = jobs::<E>(plan, self.subject).map_err(Failure::usage)?;
         crate::check(self.subject)?;
-        let (next, (sender, receiver)) = (AtomicUsize::new(0), mpsc::channel());
-        let mut results = Vec::new();
-        std::thread::scope(|scope| {
-            for sender in std::iter::repeat_n(sender, self.jobs.min(jobs.len())) {
-                let (jobs, next) = (&jobs, &next);
-                scope.spawn(move || self.work::<E>(jobs, next, &sender));
-            }
-            for (at, entry) in receiver {
-                show(&entry);
-                results.push((at, entry));
-            }
-        });
-        results.sort_by_key(|(at, _)| *at);
-        let results = results.into_iter().map(|(_, it)| it).collect();
+        let results =
+            share(&jobs, self.jobs, |job, _: &mut (), send| self.work::<E>(job, send), show);
         Ok(Report::new(self.system, self.subject, E::event_kinds(self.subject), results))
     }
 
-    fn work<E: Engine<'a>>(
-        &self,
-        jobs: &[Job<E::Verb>],
-        next: &AtomicUsize,
-        sender: &Sender<(usize, Entry)>,
-    ) {
-        loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            let send = |mut entry: Entry| {
-                entry.name_command(self.system);
-                // The receiver lives until every sender has ended.
-                drop(sender.send((at, entry)));
-            };
-            match jobs.get(at) {
-                None => return,
-                Some(Job::Checks(checks)) => self.in_turn::<E>(checks, true, |mut entry| {
-                    entry.require_all_steps();
-                    send(entry);
-                }),
-                Some(Job::History(seed, history)) => send(self.history::<E>(*seed, history)),
-            }
+    fn work<E: Engine<'a>>(&self, job: &Job<E::Verb>, send: &dyn Fn(Entry)) {
+        let send = |mut entry: Entry| {
+            entry.name_command(self.system);
+            send(entry);
+        };
+        match job {
+            Job::Checks(checks) => self.in_turn::<E>(checks, true, |mut entry| {
+                entry.require_all_steps();
+                send(entry);
+            }),
+            Job::History(seed, history) => send(self.history::<E>(*seed, history)),
         }
     }
 

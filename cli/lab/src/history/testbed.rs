@@ -1,7 +1,6 @@
 //! The lab of one history, and the truth about its hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::thread;
 use std::time::Duration;
 
 use quorate_ops::clock::now_ms;
@@ -16,6 +15,7 @@ use super::page::Page;
 use super::printed;
 use super::step::{Interruption, Who};
 use super::violation::{Checked, Violation};
+use crate::threads::each;
 use crate::{Daemon, Host, Lab, Layout, MEMBERS, Shape, Subject, WriteResult};
 
 /// The pause between two looks at a condition.
@@ -262,17 +262,6 @@ impl<'a> Testbed<'a> {
         }
         Ok(page)
     }
-}
-
-/// Calls `work` for all `hosts` at once.
-pub(super) fn each<T: Send>(hosts: &[Host], work: impl Fn(Host) -> T + Sync) -> Vec<(Host, T)> {
-    let work = &work;
-    thread::scope(|scope| {
-        let calls =
-            Vec::from_iter(hosts.iter().map(|host| scope.spawn(move || (*host, work(*host)))));
-        let joined = calls.into_iter().map(|call| call.join());
-        joined.map(|done| done.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-    })
 }
 
 /// Repeats `attempt` until it returns a value, for at most `limit`.

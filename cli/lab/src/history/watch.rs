@@ -15,6 +15,7 @@ use super::printed;
 use super::step::Interruption;
 use super::testbed::{Fate, POLL, Testbed};
 use super::violation::{Checked, Requirement, Violation};
+use crate::threads::joined;
 use crate::{Daemon, Host, Output};
 
 impl Testbed<'_> {
@@ -60,7 +61,7 @@ impl Testbed<'_> {
                 struck = self.status().map_or(Ok(None), |page| self.strike(&page));
                 thread::sleep(POLL);
             }
-            (running.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), struck)
+            (joined(running), struck)
         });
         let noted =
             struck.and_then(|it| it.map_or(Ok(()), |(host, at)| self.note_strike(host, at)));

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use super::super::checker::Keys;
 use super::super::event::Event;
 use super::super::step::Step;
-use super::super::testbed::{Disk, Fate, each, until};
+use super::super::testbed::{Disk, Fate, until};
 use super::super::violation::Checked;
 use super::Trial;
 use super::faults::{ANSWER_MAX, NOTICE_MAX};
 use super::positions::NOT_CONNECTED;
+use crate::threads::{each, on_each};
 use crate::{Host, Swap};
 
 impl Trial<'_> {
@@ -47,7 +48,7 @@ impl Trial<'_> {
             self.note_fault(Some(event));
         }
         let lab = &self.testbed.lab;
-        each(&hosts, |host| lab.boot_with(host, swap)).into_iter().try_for_each(|(_, it)| it)?;
+        on_each(&hosts, |host| lab.boot_with(host, swap))?;
         // Otherwise the operator might stop a member before its gate has had the chance to be wrong.
         each(&hosts, |host| lab.run(host, "quorate agent start-member", ANSWER_MAX));
         // A single member that has passed its gate resyncs by itself, and a rejoin would cut that short.

@@ -11,9 +11,10 @@ use super::super::event::{Event, Traits};
 use super::super::operator::Operator;
 use super::super::printed::gist;
 use super::super::step::{Step, Verb};
-use super::super::testbed::{Disk, Fate, each, until};
+use super::super::testbed::{Disk, Fate, until};
 use super::super::violation::{Checked, Requirement, Violation};
 use super::{Condition, Trial};
+use crate::threads::each;
 use crate::{Daemon, Host, Layout, Output};
 
 /// The time in which the agents notice a fault.

@@ -6,11 +6,12 @@ use std::time::Duration;
 use super::super::checker::{self, STATUS_LAG};
 use super::super::event::{ASYNC_EVENT, Event};
 use super::super::step::Step;
-use super::super::testbed::{each, until};
+use super::super::testbed::until;
 use super::super::violation::Checked;
 use super::faults::{ANSWER_MAX, NOTICE_MAX};
 use super::{Condition, Trial};
 use crate::Host;
+use crate::threads::each;
 
 /// The time that an agent gets to mark its member's data, once it checks in.
 const MARK_MAX: Duration = Duration::from_secs(5);

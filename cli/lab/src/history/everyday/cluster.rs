@@ -9,9 +9,10 @@ use std::time::Duration;
 use quorate_ops::clock::now_ms;
 use quorate_systems::system_file::{EventHosts, TestEvent};
 
-use super::super::testbed::{each, until};
+use super::super::testbed::until;
 use super::super::violation::{Checked, Requirement, Violation};
 use super::records::{INTERVAL_MS, Run, Service};
+use crate::threads::{each, on_each};
 use crate::{Host, Lab, Mode, Subject, Write, WriteResult};
 
 const LOOK: Duration = Duration::from_millis(200);
@@ -92,7 +93,7 @@ impl Cluster {
             EventHosts::Follower => vec![self.follower()],
             EventHosts::All => self.hosts.clone(),
         };
-        each(&hosts, |host| act(&self.lab, host)).into_iter().try_for_each(|(_, done)| done)
+        on_each(&hosts, |host| act(&self.lab, host))
     }
 
     pub(super) fn acknowledged(&self) -> Vec<Write> {

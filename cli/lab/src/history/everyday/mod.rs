@@ -13,8 +13,6 @@ mod reported;
 mod restore;
 mod twins;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::mpsc;
 use std::time::Instant;
 
 use quorate_ops::clock::ms_of;
@@ -29,6 +27,7 @@ use self::twins::Twins;
 use super::Campaign;
 use super::page::Operation;
 use super::report::TestVerdict;
+use crate::threads::share;
 
 /// An outage of this length may have begun the quiet time of the rule against storms.
 const STORM_MS: u64 = 10_000;
@@ -47,7 +46,7 @@ impl Campaign<'_> {
     pub fn everyday(
         &self,
         names: &[String],
-        mut show: impl FnMut(&Row),
+        show: impl FnMut(&Row),
     ) -> Result<EverydayReport, Failure> {
         let events = Event::select(self.subject, names).map_err(Failure::usage)?;
         let missing = events.iter().find_map(|it| Some((it.name(), it.missing_program()?)));
@@ -56,25 +55,8 @@ impl Campaign<'_> {
             return Err(Failure::local(LocalReason::LabFailed, why).help("install it on this host"));
         }
         crate::check(self.subject)?;
-        let (sender, receiver) = mpsc::channel();
-        let (next, mut rows) = (AtomicUsize::new(0), Vec::new());
-        std::thread::scope(|scope| {
-            for sender in std::iter::repeat_n(sender, self.jobs) {
-                let (events, next) = (&events, &next);
-                scope.spawn(move || {
-                    let mut twins = None;
-                    loop {
-                        let at = next.fetch_add(1, Ordering::Relaxed);
-                        let Some(event) = events.get(at) else { return };
-                        // The receiver lives until every sender has ended.
-                        drop(sender.send((at, self.play(*event, &mut twins))));
-                    }
-                });
-            }
-            rows.extend(receiver.iter().inspect(|(_, row)| show(row)));
-        });
-        rows.sort_by_key(|(at, _)| *at);
-        Ok(EverydayReport::new(self.system, rows.into_iter().map(|(_, row)| row).collect()))
+        let rows = share(&events, self.jobs, |it, twins, send| send(self.play(*it, twins)), show);
+        Ok(EverydayReport::new(self.system, rows))
     }
 
     /// Plays one event on the `kept` clusters or on new ones, and keeps them if they are as good as new.

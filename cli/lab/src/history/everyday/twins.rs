@@ -1,7 +1,7 @@
 //! A guarded cluster and its bare twin. Each part of an event happens to both at the same time.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::thread::{self, ScopedJoinHandle};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_ops::clock::{ms_of, now_ms, span};
@@ -12,6 +12,7 @@ use super::super::violation::{Checked, Requirement, Violation};
 use super::cluster::Cluster;
 use super::records::Records;
 use super::{on_call, reported};
+use crate::threads::joined;
 use crate::{Host, Lab, Mode, Subject};
 
 /// The time that a cluster gets to recover by itself, before a person helps.
@@ -35,10 +36,6 @@ pub(super) struct Twins {
     /// The time for each recovery.
     limit: Duration,
     founded: Instant,
-}
-
-fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Runs two functions at the same time.
