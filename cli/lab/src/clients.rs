@@ -81,12 +81,9 @@ impl Site {
     pub(crate) fn play(&self, host: Host, key: &str, script: &Script) -> Result<()> {
         let variables = script.environment(&self.values(host));
         let output = self.execute(host, &script.text(), &variables, EVENT_LIMIT);
-        let said = format!("[[test.event]] {key} {}", output.summary());
-        self.note(format_args!("{host}: [[test.event]] {key} {}", output.in_full()));
-        if output.is_success() {
-            return Ok(());
-        }
-        Err(failed(format_args!("play the event on {host}"), said))
+        let name = format!("[[test.event]] {key}");
+        self.note(format_args!("{host}: {name} {}", output.in_full()));
+        output.require(format_args!("play the event on {host}"), &name).map(drop)
     }
 
     /// Returns whether the member on `host` takes a write, and passes `[test] leader`.
@@ -154,12 +151,10 @@ impl Site {
 
     /// Returns the numbers of the writes that the member on `host` holds itself.
     pub(crate) fn keys(&self, host: Host) -> Result<BTreeSet<u64>> {
-        let (output, what) = (self.step(host, Step::Read, 0, READ_LIMIT), format!("read {host}"));
-        if !output.is_success() {
-            return Err(failed(what, format!("[test] read {}", output.summary())));
-        }
+        let what = format!("read {host}");
+        let rows = self.step(host, Step::Read, 0, READ_LIMIT).require(&what, "[test] read")?;
         let attempted = self.clients.changes.blocking_lock();
-        changes::held(&output.stdout, &attempted).map_err(|line| {
+        changes::held(&rows, &attempted).map_err(|line| {
             failed(&what, format!("[test] read printed {line:?}; it must print one key a line"))
         })
     }

@@ -219,9 +219,6 @@ impl Site {
     fn manage(&self, host: Host, what: &str, script: &str) -> Result<()> {
         self.note(format_args!("{host}: {what}"));
         let output = self.execute(host, script, &[], super::hosts::PATIENCE);
-        if output.is_success() {
-            return Ok(());
-        }
-        Err(failed(format_args!("{what} on {host}"), format!("it {}", output.summary())))
+        output.require(format_args!("{what} on {host}"), "it").map(drop)
     }
 }

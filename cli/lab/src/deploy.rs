@@ -194,12 +194,8 @@ impl Site {
                 return self.start_member(host);
             }
             let command = "quorate agent start-member";
-            let output = self.run(host, command, PATIENCE);
-            if output.is_success() {
-                return Ok(());
-            }
-            let why = format!("`{command}` {}", output.summary());
-            Err(failed(format_args!("start the member on {host}"), why))
+            let what = format!("start the member on {host}");
+            self.run(host, command, PATIENCE).require(what, &format!("`{command}`")).map(drop)
         };
         if self.subject.has_founder() {
             self.wait_until("reach the agents", || {
@@ -208,11 +204,7 @@ impl Site {
             })?;
             let command = format!("quorate system start --confirm={CLUSTER} --wait");
             let output = self.run(here, &command, FIRST_START);
-            let why = || format!("`{command}` {}", output.summary());
-            return output
-                .is_success()
-                .then_some(())
-                .ok_or_else(|| failed("found the cluster", why()));
+            return output.require("found the cluster", &format!("`{command}`")).map(drop);
         }
         let script = format!("/etc/quorate/agent/{SETUP_FILE}");
         if !members.iter().all(|host| self.read_file(*host, &script).is_ok()) {

@@ -135,10 +135,7 @@ impl Site {
             self.must(host, &format!("mkdir -p {data} && chmod 700 {data}"))?;
             let output = self.step(host, Step::Create, 0, PATIENCE);
             self.note(format_args!("{host}: [test] create {}", output.in_full()));
-            if !output.is_success() {
-                let why = format!("[test] create {}", output.summary());
-                return Err(failed(format_args!("prepare {host}"), why));
-            }
+            output.require(format_args!("prepare {host}"), "[test] create")?;
             for name in [OTHER_DATA, WRITABLE] {
                 for directory in self.directories(host, member, name)? {
                     self.must(host, &shell::command(["mkdir", "-p", &directory]))?;
@@ -224,11 +221,7 @@ impl Site {
 
     /// Runs shell text that must succeed, and returns its standard output.
     pub(crate) fn must(&self, host: Host, script: &str) -> Result<String> {
-        let output = self.run(host, script, PATIENCE);
-        if output.is_success() {
-            return Ok(output.stdout);
-        }
-        Err(failed(format_args!("run `{script}` on {host}"), format!("it {}", output.summary())))
+        self.run(host, script, PATIENCE).require(format_args!("run `{script}` on {host}"), "it")
     }
 
     /// Returns the start of a command line on the host whose first process is `pid`.

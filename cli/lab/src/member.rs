@@ -165,9 +165,8 @@ impl Site {
             }
             Swap::Foreign => {
                 let output = self.step(host, Step::Foreign, 0, PATIENCE);
-                let said = format!("[test] foreign {}", output.summary());
                 self.note(format_args!("{host}: [test] foreign {}", output.in_full()));
-                if output.is_success() { Ok(()) } else { Err(failed("make foreign data", said)) }
+                output.require("make foreign data", "[test] foreign").map(drop)
             }
         })
     }

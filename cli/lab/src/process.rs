@@ -46,6 +46,14 @@ impl Output {
         self.code == Some(0)
     }
 
+    /// Returns standard output, or else the failure to do `what` because of the command `name`.
+    pub(super) fn require(self, what: impl fmt::Display, name: &str) -> crate::Result<String> {
+        if self.is_success() {
+            return Ok(self.stdout);
+        }
+        Err(crate::failed(what, format!("{name} {}", self.summary())))
+    }
+
     /// Returns standard output followed by standard error.
     pub(crate) fn text(&self) -> String {
         format!("{}{}", self.stdout, self.stderr)

@@ -86,10 +86,7 @@ impl Site {
             return Ok(Vec::new());
         };
         let output = self.try_as(host, member, &command, ANSWER_MAX);
-        if !output.is_success() {
-            let why = format!("{name} {}", output.summary());
-            return Err(failed(format_args!("list the directories on {host}"), why));
-        }
+        let printed = output.require(format_args!("list the directories on {host}"), name)?;
         let data = self.subject.data(member);
         let is_outside = |path: &&str| path.starts_with('/') && !Path::new(path).starts_with(&data);
         let directory = |path: &str| match path.rsplit_once('/') {
@@ -97,7 +94,7 @@ impl Site {
             Some(_) | None => path.to_owned(),
         };
         let mut all =
-            Vec::from_iter(output.stdout.lines().map(str::trim).filter(is_outside).map(directory));
+            Vec::from_iter(printed.lines().map(str::trim).filter(is_outside).map(directory));
         all.sort();
         all.dedup();
         Ok(all)
