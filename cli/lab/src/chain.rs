@@ -78,12 +78,12 @@ impl Site {
     /// Creates the hosts, installs the deployment, and starts the chain.
     pub(super) fn install_chain(&self, topology: Topology) -> Result<()> {
         self.add_bridge(0)?;
-        self.add_machine(None, None)?;
+        self.add_machine(None)?;
         let has_sentries = topology.sentries != Sentries::Absent;
         for name in
             topology.names().iter().copied().chain(SENTRIES.into_iter().filter(|_| has_sentries))
         {
-            self.add_machine(Some(name), None)?;
+            self.add_machine(Some(name))?;
         }
         let (all, validators) = (self.hosts(), self.hosts_of(topology.names()));
         let sentries = self.hosts_of(&SENTRIES);
@@ -144,7 +144,7 @@ impl Site {
 
     /// Starts a node with the key of `validator` on a new host.
     pub(crate) fn add_twin(&self, validator: &str, topology: Topology) -> Result<Host> {
-        let host = self.add_host(None, None)?;
+        let host = self.add_host(None)?;
         self.create_node(host, index_of(validator), topology)?;
         self.run_node(host).map(|()| host)
     }

@@ -80,8 +80,8 @@ impl Site {
     /// Creates the network and the workstation, and returns the new hosts of `count` members.
     pub(super) fn add_members(&self, count: usize) -> Result<Vec<Host>> {
         self.add_bridge(0)?;
-        self.add_machine(None, None)?;
-        MEMBERS.iter().take(count).map(|member| self.add_machine(Some(member), None)).collect()
+        self.add_machine(None)?;
+        MEMBERS.iter().take(count).map(|member| self.add_machine(Some(member))).collect()
     }
 
     /// Creates the hosts, installs the deployment, and starts it.
@@ -89,9 +89,7 @@ impl Site {
         let members = self.add_members(shape.members)?;
         let coordinators = match shape.layout {
             Layout::Shared => members[..3].to_vec(),
-            Layout::Dedicated => {
-                (0..3).map(|_| self.add_machine(None, None)).collect::<Result<_>>()?
-            }
+            Layout::Dedicated => (0..3).map(|_| self.add_machine(None)).collect::<Result<_>>()?,
         };
         on_each(&self.hosts(), |host| self.prepare(host))?;
         if let Some(prepare) = event.and_then(|event| event.prepare.as_ref()) {

@@ -95,25 +95,23 @@ impl Site {
         self.rack.blocking_lock().machines[host.index()].power.as_ref().map(|it| it.pid)
     }
 
-    /// Powers on a blank host, with a new address or that of a host that is off. A member's host is
-    /// prepared by `[test] create`.
-    pub(crate) fn add_host(&self, member: Option<&str>, address_of: Option<Host>) -> Result<Host> {
-        let host = self.add_machine(member, address_of)?;
+    /// Powers on a blank host with a new address. A member's host is prepared by `[test] create`.
+    pub(crate) fn add_host(&self, member: Option<&str>) -> Result<Host> {
+        let host = self.add_machine(member)?;
         self.clients.unready.blocking_lock().insert(host);
         self.prepare(host)?;
         self.clients.unready.blocking_lock().remove(&host);
         Ok(host)
     }
 
-    pub(super) fn add_machine(&self, member: Option<&str>, like: Option<Host>) -> Result<Host> {
+    pub(super) fn add_machine(&self, member: Option<&str>) -> Result<Host> {
         let known = |name| self.subject.members().into_iter().find(|it| *it == name).ok_or(name);
         let member = member.map(known).transpose();
         let member = member.map_err(|name| failed("add a host", format!("{name} is no member")))?;
         let mut rack = self.rack.blocking_lock();
         let number = u8::try_from(rack.machines.len()).ok().filter(|it| *it < 150);
         let host = Host(number.ok_or_else(|| failed("add a host", "a lab has at most 150"))?);
-        let own = Ipv4Addr::new(10, 0, 0, 100 + host.0);
-        let address = like.map_or(own, |it| rack.machines[it.index()].address);
+        let address = Ipv4Addr::new(10, 0, 0, 100 + host.0);
         self.sandbox.format(&host.to_string()).map_err(|why| failed("create a disk", why))?;
         rack.machines.push(Machine {
             host,
@@ -147,10 +145,6 @@ impl Site {
 
     fn switch_on(&self, rack: &mut Rack, host: Host) -> Result<()> {
         let (machine, what) = (&rack.machines[host.index()], format!("power on {host}"));
-        let mut running = rack.machines.iter().filter(|it| it.power.is_some());
-        if let Some(other) = running.find(|it| it.address == machine.address) {
-            return Err(failed(what, format!("{} runs with its address", other.host)));
-        }
         let member = machine.member.filter(|_| self.mode != Mode::Histories);
         let volume = member.map(|member| view::resolve(self.subject.data(member).as_ref()));
         let first = self

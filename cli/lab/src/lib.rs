@@ -149,7 +149,7 @@ pub(crate) fn check(subject: &Subject) -> Result<()> {
             .help("install it on this host, or add its folder to the PATH"));
     }
     let lab = Lab::create(subject, Mode::Histories, &[])?;
-    let mut first = lab.add_bridge(0).and_then(|()| lab.add_machine(None, None));
+    let mut first = lab.add_bridge(0).and_then(|()| lab.add_machine(None));
     first = first.and_then(|host| lab.must(host, "quorate --version").map(|_| host));
     let host = first.map_err(|failure| failure.help(REQUIREMENTS))?;
     if subject.chain().is_some() {

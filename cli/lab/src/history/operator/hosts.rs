@@ -35,7 +35,7 @@ impl Operator<'_, '_> {
     pub(super) fn replace_host(&mut self, old: Host, up: &str) -> Checked {
         let testbed = &*self.testbed;
         let member = testbed.lab.member(old).unwrap_or_default();
-        let host = testbed.lab.add_host(Some(member), None)?;
+        let host = testbed.lab.add_host(Some(member))?;
         let address = testbed.lab.address(host).to_string();
         let client = format!("{address}:{}", testbed.subject.port());
         let has_coordinator = testbed.coordinators.contains_key(&old)
@@ -93,7 +93,7 @@ impl Operator<'_, '_> {
         let lab = &self.testbed.lab;
         let (host, name) = match self.testbed.layout {
             Layout::Dedicated => {
-                let host = lab.add_host(None, None)?;
+                let host = lab.add_host(None)?;
                 (host, format!("at-{}", lab.address(host)).replace('.', "-"))
             }
             Layout::Shared => {
