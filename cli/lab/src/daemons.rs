@@ -14,16 +14,22 @@ use super::{Host, Result, Site, failed, timers};
 /// The file with a coordinator's notifications, each after the Unix time of its arrival.
 const NOTIFICATIONS: &str = "/var/log/quorate/notifications.log";
 
+/// Sets `key` in the table at `path`, which it creates if need be.
+pub(crate) fn set(file: &mut toml::Table, path: &[&str], key: &str, value: impl Into<toml::Value>) {
+    let table = path.iter().try_fold(file, |table, name| {
+        table.entry(*name).or_insert_with(|| toml::Table::new().into()).as_table_mut()
+    });
+    if let Some(table) = table {
+        table.insert(key.to_owned(), value.into());
+    }
+}
+
 /// Adds the sink that fills that file to `coordinator.toml`.
 fn add_sink(config: &mut toml::Table) {
     let script = format!(r#"printf '%s %s\n' "$(date +%s%3N)" "$(cat)" >>{NOTIFICATIONS}"#);
     let command = ("command".to_owned(), vec!["/bin/sh", "-c", &script].into());
     let sink = toml::Table::from_iter([("type".to_owned(), "exec".into()), command]);
-    let sinks = toml::Table::from_iter([("lab".to_owned(), sink.into())]);
-    let notify = config.entry("notify").or_insert_with(|| toml::Table::new().into());
-    if let Some(notify) = notify.as_table_mut() {
-        notify.insert("sinks".to_owned(), sinks.into());
-    }
+    set(config, &["notify"], "sinks", toml::Table::from_iter([("lab".to_owned(), sink.into())]));
 }
 
 /// One of Quorate's daemons.

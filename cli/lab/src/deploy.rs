@@ -111,7 +111,7 @@ impl Site {
         expires_early: bool,
     ) -> Result<()> {
         self.expires_early.store(expires_early, SeqCst);
-        self.init(members, coordinators, flags, expires_early)?;
+        self.init(members, coordinators, flags)?;
         for (id, host) in (1..).zip(coordinators) {
             self.must(
                 *host,
@@ -140,13 +140,7 @@ impl Site {
     }
 
     /// Runs `init`. For histories, the operators then sign its charter with shorter times.
-    fn init(
-        &self,
-        members: &[Host],
-        coordinators: &[Host],
-        flags: &[String],
-        expires_early: bool,
-    ) -> Result<()> {
+    fn init(&self, members: &[Host], coordinators: &[Host], flags: &[String]) -> Result<()> {
         let here = Host::WORKSTATION;
         if let Some((path, text)) = self.subject.file_for_init() {
             self.write_file(here, &path, &text)?;
@@ -168,16 +162,21 @@ impl Site {
         if self.mode != Mode::Histories {
             return Ok(());
         }
-        let show = format!("quorate charter show --file {DEPLOYMENT}/charter.leaf --text");
-        self.write_file(
-            here,
-            "/tmp/charter",
-            &timers::charter(&self.must(here, &show)?, expires_early),
-        )?;
+        let charter = format!("{DEPLOYMENT}/charter.leaf");
+        let copies = format!("{charter} {DEPLOYMENT}/*/charter.leaf");
+        self.shorten_times(&charter, &format!("{DEPLOYMENT}/operators/*/key.pem"), &copies)
+    }
+
+    /// Has `keys` sign the first `charter` again with shorter times, and replaces its `copies` before any
+    /// daemon has read one. Both lists are shell patterns.
+    pub(super) fn shorten_times(&self, charter: &str, keys: &str, copies: &str) -> Result<()> {
+        let here = Host::WORKSTATION;
+        let text = self.must(here, &format!("quorate charter show --file {charter} --text"))?;
+        let text = timers::charter(&text, self.expires_early.load(SeqCst));
+        self.write_file(here, "/tmp/charter", &text)?;
         let sign = format!(
-            "set -e; cd {DEPLOYMENT}; for key in operators/*/key.pem; do \
-             quorate sign /tmp/charter --key $key; \
-             done; for leaf in charter.leaf */charter.leaf; do cat /tmp/charter >$leaf; done"
+            "set -e; for key in {keys}; do quorate sign /tmp/charter --key $key; done; \
+             for leaf in {copies}; do cat /tmp/charter >$leaf; done"
         );
         self.must(here, &sign).map(drop)
     }

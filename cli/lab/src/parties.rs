@@ -1,10 +1,11 @@
 //! The founding of a chain's deployment by one party for each validator, with the commands that they would run.
 
 use quorate_proto::shell;
-use toml::{Table, Value};
+use toml::Table;
 
+use super::daemons::set;
 use super::threads::on_each;
-use super::{CLUSTER, DEPLOYMENT, Host, NETWORK, Result, Site, failed, timers};
+use super::{CLUSTER, DEPLOYMENT, Host, NETWORK, Result, Site, failed};
 
 /// The parties, in the order of their validators. Each name is also that of its operator and its folder.
 pub(crate) const PARTIES: [&str; 4] = ["org1", "org2", "org3", "org4"];
@@ -27,16 +28,6 @@ fn up(party: &str, member: &str) -> String {
     format!("quorate up --host {member} --into {party} --no-start")
 }
 
-/// Sets `key` in the table at `path`, which it creates if need be.
-fn set(file: &mut Table, path: &[&str], key: &str, value: &str) {
-    let table = path.iter().try_fold(file, |table, name| {
-        table.entry(*name).or_insert_with(|| Value::Table(Table::new())).as_table_mut()
-    });
-    if let Some(table) = table {
-        table.insert(key.to_owned(), value.into());
-    }
-}
-
 impl Site {
     /// Founds the deployment on the prepared `hosts`, each with a coordinator, and starts everything.
     pub(super) fn found_with_parties(&self, hosts: &[Host]) -> Result<()> {
@@ -52,7 +43,7 @@ impl Site {
             self.must(*host, &format!("{} --grant {member}.grant", up(party, member)))?;
             self.must(here, &format!("cp -R {party}/quorate/*/{party}/operator {party}"))?;
         }
-        self.shorten_times()?;
+        self.shorten_times(ROUND, "org*/operator/key.pem", "org*/*/charter.leaf")?;
         for (party, host) in PARTIES.iter().zip(hosts) {
             self.must(*host, &format!("mv {party}/coordinator {party}/agent /etc/quorate"))?;
         }
@@ -79,8 +70,8 @@ impl Site {
         self.must(here, &by(PARTIES[0], &init))?;
         self.edit_description(|file| {
             for (party, host) in PARTIES.iter().zip(hosts) {
-                set(file, &["operator", party], "party", party);
-                set(file, &["host", self.member(*host).unwrap_or_default()], "party", party);
+                set(file, &["operator", party], "party", *party);
+                set(file, &["host", self.member(*host).unwrap_or_default()], "party", *party);
             }
             // Otherwise each crash would wait for the validator's operator.
             set(file, &["agent", "consent", "kinds"], "restart", "allow");
@@ -109,15 +100,5 @@ impl Site {
         let mut file = read.map_err(|why| failed(format_args!("read {FILE}"), why))?;
         change(&mut file);
         self.write_file(here, FILE, &file.to_string())
-    }
-
-    /// Has all sign the first charter again with shorter times, before any daemon has read it.
-    fn shorten_times(&self) -> Result<()> {
-        let here = Host::WORKSTATION;
-        let text = self.must(here, &format!("quorate charter show --file {ROUND} --text"))?;
-        self.write_file(here, "/tmp/charter", &timers::charter(&text, false))?;
-        let sign = "set -e; for key in org*/operator/key.pem; do quorate sign /tmp/charter --key $key; \
-                    done; for leaf in org*/*/charter.leaf; do cat /tmp/charter >$leaf; done";
-        self.must(here, sign).map(drop)
     }
 }

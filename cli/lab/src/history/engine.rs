@@ -22,7 +22,7 @@ use super::step::{History, Step, Verb};
 use super::testbed::{Disk, Fate, Testbed, until};
 use super::violation::{Checked, Part, Requirement, Violation};
 use super::{Engine, draw, export};
-use crate::{DEPLOYMENT, Host, Lab, Subject, Swap, WriteResult};
+use crate::{Host, Lab, Subject, Swap, WriteResult};
 
 /// The time in which the agents of a whole cluster confirm their checks.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
@@ -94,7 +94,7 @@ impl<'a> Engine<'a> for Trial<'a> {
     }
 
     fn event_kinds(subject: &Subject) -> Vec<EventKind> {
-        Event::ALL.map(|(event, name)| (name, event.obstacle(Traits::of(subject)))).to_vec()
+        Event::ALL.iter().map(|it| (it.as_str(), it.obstacle(Traits::of(subject)))).collect()
     }
 
     /// Deploys a cluster with the layout that `history` names, or else on shared hosts.
@@ -105,12 +105,10 @@ impl<'a> Engine<'a> for Trial<'a> {
         keeps_logs: bool,
     ) -> Checked<Self> {
         let testbed = Testbed::deploy(subject, history.shape(), keeps_logs)?;
-        let charter =
-            testbed.lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?;
         Ok(Self {
+            log: Log::of(&testbed.lab)?,
             testbed,
             limit,
-            log: Log::pin(&charter)?,
             logged: 0,
             periods: Vec::new(),
             condition: Condition::Whole,
@@ -145,8 +143,7 @@ impl<'a> Engine<'a> for Trial<'a> {
         let mut events = self.testbed.events.clone();
         events.extend((self.log.count(Kind::Failover) > 0).then_some(Event::Failover));
         events.extend((self.log.disasters() > 1).then_some(Event::EarlierDisaster));
-        let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
-        happened.map(|(_, name)| name).collect()
+        events.into_iter().map(Event::as_str).collect()
     }
 
     fn lab(&self) -> &Lab {

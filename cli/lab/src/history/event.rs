@@ -44,77 +44,46 @@ impl Traits {
     }
 }
 
-/// Something that happened in a history.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Event {
-    SharedCoordinators,
-    DedicatedCoordinators,
-    ReplacedHost,
-    NewKey,
-    Backup,
-    Restore,
-    DataBackup,
-    DataRestore,
-    Failover,
-    EarlierDisaster,
-    LaggingMember,
-    DamagedMember,
-    HungMember,
-    PowerLoss,
-    OldHostBack,
-    /// A declaration attested that hosts stay off, so that its survivor need not wait.
-    StaysOff,
-    /// A declaration attested only that hosts are off.
-    PoweredOff,
-    /// The operators signed a recovery through `quorate declare-dead`.
-    GuidedRecovery,
-    FiveMembers,
-    EmptiedDisk,
-    OlderDisk,
-    ForeignDisk,
-    HeldMember,
-    HiddenMajority,
-    AsynchronousReplicas,
-    StoppedAgent,
-    StartByHand,
-    InterruptedRecovery,
-    InterruptedCoordinatorRecovery,
+quorate_attest::words! {
+    /// Something that happened in a history, with its name in the output.
+    #[derive(PartialOrd, Ord)]
+    pub(super) enum Event {
+        SharedCoordinators => "shared-coordinators",
+        DedicatedCoordinators => "dedicated-coordinators",
+        ReplacedHost => "replaced-host",
+        NewKey => "new-key",
+        Backup => "backup",
+        Restore => "restore",
+        DataBackup => "data-backup",
+        DataRestore => "data-restore",
+        Failover => "failover",
+        EarlierDisaster => "earlier-disaster",
+        LaggingMember => "lagging-member",
+        DamagedMember => "damaged-member",
+        HungMember => "hung-member",
+        PowerLoss => "power-loss",
+        OldHostBack => "old-host-back",
+        /// A declaration attested that hosts stay off, so that its survivor need not wait.
+        StaysOff => "attested-stays-off",
+        /// A declaration attested only that hosts are off.
+        PoweredOff => "attested-powered-off",
+        /// The operators signed a recovery through `quorate declare-dead`.
+        GuidedRecovery => "guided-recovery",
+        FiveMembers => "five-members",
+        EmptiedDisk => "emptied-disk",
+        OlderDisk => "older-disk",
+        ForeignDisk => "foreign-disk",
+        HeldMember => "held-member",
+        HiddenMajority => "hidden-majority",
+        AsynchronousReplicas => "asynchronous-replicas",
+        StoppedAgent => "stopped-agent",
+        StartByHand => "start-by-hand",
+        InterruptedRecovery => "interrupted-recovery",
+        InterruptedCoordinatorRecovery => "interrupted-coordinator-recovery",
+    }
 }
 
 impl Event {
-    /// Every kind, with its name in the output.
-    pub(super) const ALL: [(Self, &'static str); 29] = [
-        (Self::SharedCoordinators, "shared-coordinators"),
-        (Self::DedicatedCoordinators, "dedicated-coordinators"),
-        (Self::ReplacedHost, "replaced-host"),
-        (Self::NewKey, "new-key"),
-        (Self::Backup, "backup"),
-        (Self::Restore, "restore"),
-        (Self::DataBackup, "data-backup"),
-        (Self::DataRestore, "data-restore"),
-        (Self::Failover, "failover"),
-        (Self::EarlierDisaster, "earlier-disaster"),
-        (Self::LaggingMember, "lagging-member"),
-        (Self::DamagedMember, "damaged-member"),
-        (Self::HungMember, "hung-member"),
-        (Self::PowerLoss, "power-loss"),
-        (Self::OldHostBack, "old-host-back"),
-        (Self::StaysOff, "attested-stays-off"),
-        (Self::PoweredOff, "attested-powered-off"),
-        (Self::GuidedRecovery, "guided-recovery"),
-        (Self::FiveMembers, "five-members"),
-        (Self::EmptiedDisk, "emptied-disk"),
-        (Self::OlderDisk, "older-disk"),
-        (Self::ForeignDisk, "foreign-disk"),
-        (Self::HeldMember, "held-member"),
-        (Self::HiddenMajority, "hidden-majority"),
-        (Self::AsynchronousReplicas, "asynchronous-replicas"),
-        (Self::StoppedAgent, "stopped-agent"),
-        (Self::StartByHand, "start-by-hand"),
-        (Self::InterruptedRecovery, "interrupted-recovery"),
-        (Self::InterruptedCoordinatorRecovery, "interrupted-coordinator-recovery"),
-    ];
-
     /// Returns why a system cannot have this event, if it cannot.
     pub(super) fn obstacle(self, traits: Traits) -> Option<&'static str> {
         if self == Self::Failover && !traits.fails_over {

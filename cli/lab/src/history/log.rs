@@ -12,6 +12,7 @@ use quorate_ops::audit;
 
 use super::checker::{Action, Claim};
 use super::violation::{Checked, Requirement, Violation};
+use crate::{DEPLOYMENT, Host, Lab};
 
 /// The decisions of all exports so far. A restore may drop some from the log, but they happened.
 pub(super) struct Log {
@@ -21,7 +22,12 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Trusts the signed charter that `init` wrote.
+    /// Trusts the signed charter that `init` wrote in `lab`.
+    pub(super) fn of(lab: &Lab) -> Checked<Self> {
+        Self::pin(&lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?)
+    }
+
+    /// Trusts the signed first `charter`.
     pub(super) fn pin(charter: &str) -> Checked<Self> {
         let Ok(Leaf::Charter(signed)) = Leaf::parse(charter.as_bytes()) else {
             return Err(Violation::new(Requirement::SignedLog, "charter.leaf holds no charter"));

@@ -16,7 +16,7 @@ const NEVER_COVERED: [&str; 2] = [
 ];
 
 /// The outcome of a check, a history or an everyday event.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TestVerdict {
     /// Every requirement was met.
@@ -24,6 +24,7 @@ pub enum TestVerdict {
     /// A requirement was broken.
     Failed,
     /// It could not be run in full.
+    #[default]
     Skipped,
 }
 
@@ -58,7 +59,7 @@ pub struct Gaps {
 }
 
 /// The result of one check or history.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Entry {
     /// The check's name, `steps`, or the seed.
@@ -105,24 +106,7 @@ pub struct Entry {
 
 impl Entry {
     pub(super) fn passed(name: impl Into<String>, steps: String) -> Self {
-        Self {
-            name: name.into(),
-            result: TestVerdict::Passed,
-            seed: None,
-            steps,
-            duration_ms: 0,
-            events: Vec::new(),
-            gaps: Gaps::default(),
-            requirement: None,
-            cause: None,
-            cause_lines: Vec::new(),
-            used_parts: Vec::new(),
-            remedy: None,
-            logs: None,
-            shortest: None,
-            is_minimal: None,
-            command: None,
-        }
+        Self { name: name.into(), result: TestVerdict::Passed, steps, ..Self::default() }
     }
 
     /// Marks a named check as skipped if it passed without one of its steps.

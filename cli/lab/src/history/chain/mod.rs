@@ -25,7 +25,7 @@ use super::page::Page;
 use super::report::{EventKind, Gaps};
 use super::violation::{Checked, Requirement};
 use super::{Engine, export};
-use crate::{DEPLOYMENT, Host, Lab, Sentries, Subject, Topology};
+use crate::{Host, Lab, Sentries, Subject, Topology};
 
 /// The height at which a history begins. By then the agents have heard whole rounds.
 const FIRST_HEIGHT: u64 = 6;
@@ -112,12 +112,11 @@ impl<'a> Engine<'a> for Trial {
     ) -> Checked<Self> {
         let topology = topology(history);
         let lab = Lab::deploy_chain(subject, topology, keeps_logs)?;
-        let charter = lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?;
         Ok(Self {
+            log: Log::of(&lab)?,
             lab,
             topology,
             limit,
-            log: Log::pin(&charter)?,
             records: Records::default(),
             page: None,
             asked: None,

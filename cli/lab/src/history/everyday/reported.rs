@@ -8,11 +8,11 @@ use super::super::export;
 use super::super::log::Log;
 use super::super::violation::Checked;
 use super::records::{Action, Notification};
-use crate::{DEPLOYMENT, Host, Lab};
+use crate::Lab;
 
 /// Returns the decisions of the verified log since `began`.
 pub(super) fn actions(lab: &Lab, began: u64) -> Checked<Vec<Action>> {
-    let log = Log::pin(&lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?)?;
+    let log = Log::of(lab)?;
     let leaves = log.verify(&export::require(|| export::once(lab))?.1)?;
     let action = |leaf: &Leaf| {
         let Leaf::Decision(decision) = leaf else { return None };

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use toml::{Table, Value};
+use toml::Table;
 
 use super::super::event::Event;
 use super::super::printed;
 use super::super::testbed::Fate;
 use super::super::violation::Checked;
 use super::Operator;
+use crate::daemons::set;
 use crate::{CLUSTER, Daemon, Host, Layout, MEMBERS, NETWORK};
 
 /// The directory of an installed host's folders.
@@ -16,19 +17,6 @@ pub(super) const INSTALLED: &str = "/etc/quorate";
 
 /// The deployment's file, in the folder that all hosts share.
 const FILE: &str = "quorate.toml";
-
-/// Sets the value at `path`, and creates the tables that lead to it.
-fn set(table: &mut Table, path: &[&str], value: impl Into<Value>) {
-    match path {
-        [] => {}
-        [key] => drop(table.insert((*key).to_owned(), value.into())),
-        [key, rest @ ..] => {
-            if let Value::Table(inner) = table.entry(*key).or_insert_with(|| Table::new().into()) {
-                set(inner, rest, value);
-            }
-        }
-    }
-}
 
 impl Operator<'_, '_> {
     /// Gives the member of the lost host `old` a new one, which runs the printed command `up`.
@@ -44,8 +32,8 @@ impl Operator<'_, '_> {
         let edit = |file: &mut Table| {
             let mut own = Table::from_iter([("address".to_owned(), address.into())]);
             own.extend(has_coordinator.then(|| ("coordinator".to_owned(), true.into())));
-            set(file, &["host", member], own);
-            set(file, &["cluster", CLUSTER, "members", member], client);
+            set(file, &["host"], member, own);
+            set(file, &["cluster", CLUSTER, "members"], member, client);
         };
         let approved = self.join(host, member, (up.trim_start_matches("sudo "), ""), edit)?;
         self.testbed.coordinators.remove(&old);
@@ -108,8 +96,8 @@ impl Operator<'_, '_> {
         let address = lab.address(host).to_string();
         let once = if lab.has(host, Daemon::Coordinator) { "--replace=coordinator" } else { "" };
         let edit = |file: &mut Table| {
-            set(file, &["host", &name, "address"], address);
-            set(file, &["host", &name, "coordinator"], true);
+            set(file, &["host", &name], "address", address);
+            set(file, &["host", &name], "coordinator", true);
         };
         self.join(host, &name, ("quorate up", once), edit).map(|_| true)
     }
@@ -136,7 +124,7 @@ impl Operator<'_, '_> {
         let request = report["request"].as_str();
         let request =
             request.ok_or_else(|| self.stuck(format!("`{up}` has no request: {waiting}")))?;
-        set(&mut file, &["host", name, "request"], request);
+        set(&mut file, &["host", name], "request", request);
         self.testbed.lab.write_file(here, FILE, &file.to_string())?;
         let apply = format!("quorate apply {FILE} --key KEY --key KEY");
         let approved = self.insist(here, &format!("{apply} --confirm={NETWORK}"))?;
