@@ -251,6 +251,15 @@ impl Config {
         include::merge(path, main, read)
     }
 
+    /// Checks settings that [`Self::written`] has returned for `path`.
+    ///
+    /// # Errors
+    /// They are invalid.
+    pub fn of_written(written: toml::Table, path: &Path) -> Result<Self, ConfigError> {
+        let file = settings::convert::<File>(written.into());
+        Self::check(file.map_err(|why| include::unreadable(path, why))?, path)
+    }
+
     /// Builds this agent's adapters: one for each table, and the built-in readmit and process
     /// adapters for the remaining kinds. Those that start a member alone keep a handle to
     /// `permits`.

@@ -162,7 +162,7 @@ impl<'a> Host<'a> {
         // All folders are checked before the first is changed, so a file that contradicts them changes nothing.
         for folder in &kept {
             Box::pin(self.check(folder)).await?;
-            self.check_member_data(folder)?;
+            Box::pin(self.check_member_data(folder)).await?;
         }
         self.set_aside(&replaced, &mut report)?;
         let is_new =

@@ -15,6 +15,7 @@ pub mod readiness;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -75,6 +76,12 @@ impl Run {
             Self::Process(pid) => Some(*pid),
             Self::Named(_) => None,
         }
+    }
+
+    /// Returns whether it is known to work in `directory`, or to have one of its files open.
+    pub fn uses(&self, directory: &Path) -> bool {
+        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok());
+        pid.is_some_and(|pid| procfs::uses(pid, directory))
     }
 
     /// Returns whether it is known to be a gate that has not opened yet.

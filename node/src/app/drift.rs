@@ -1,8 +1,8 @@
 //! Finds a change of the member's unit that its gate or its agent cannot follow.
 //!
 //! The gate reads the unit's command at each start, so most changes just apply. The others must show before
-//! the next start, and name their cure. Only an installed agent looks, because only it knows where the
-//! unit's files are.
+//! the next start, and name their cure. Only an installed agent looks at the unit, because only it knows
+//! where the unit's files are. Any agent compares its data directory with that of the running member.
 
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use quorate_attest::reading::health::Trouble;
 use quorate_attest::watch::HostMode;
 use quorate_member::host::clock::Clock;
 use quorate_member::host::disk_identity::entries;
-use quorate_member::host::launch::{Launch, LaunchError, script_words};
+use quorate_member::host::launch::{Launch, script_words};
 use quorate_member::probe::Presence;
 use quorate_member::service::Manager;
 use quorate_member::service::readiness::PROBE;
@@ -20,7 +20,7 @@ use quorate_member::unit_file::{
 };
 use quorate_platform::blocking;
 use quorate_systems as systems;
-use quorate_systems::directory::check_data_directory;
+use quorate_systems::directory::{has_data, named_instead, used_instead};
 use quorate_systems::system_file::FileStart;
 
 use crate::config::Config;
@@ -35,8 +35,10 @@ pub const HIDDEN_COMMAND: &str = "hidden-command";
 pub const START_REFUSED: &str = "start-refused";
 /// The member no longer listens where its agent looks.
 pub const OTHER_PORT: &str = "other-port";
+/// The running member does not use the directory that its agent reads and its gate guards.
+pub const OTHER_DIRECTORY: &str = "other-directory";
 /// The causes that lie in a host's set-up.
-pub const CAUSES: [&str; 4] = [NO_GATE, HIDDEN_COMMAND, START_REFUSED, OTHER_PORT];
+pub const CAUSES: [&str; 5] = [NO_GATE, HIDDEN_COMMAND, START_REFUSED, OTHER_PORT, OTHER_DIRECTORY];
 
 const UP: &str = "run `sudo quorate up /etc/quorate/agent` on its host";
 
@@ -67,6 +69,10 @@ pub(super) async fn find(config: &Config, works: bool) -> Option<Trouble> {
     }
     let (command, launch) = (command?, launch?);
     if let Some(used) = Box::pin(other_directory(config, &launch)).await {
+        let guarded = config.gate.directory.as_ref()?;
+        if works && has_data(guarded) == Some(false) {
+            return wrong_directory(&used, guarded);
+        }
         let detail =
             format!("its unit keeps the data in {}, which its gate does not guard", used.display());
         let cure = format!("once the data is there, {UP}; or put the former directory back");
@@ -94,6 +100,32 @@ pub(super) async fn find(config: &Config, works: bool) -> Option<Trouble> {
     let detail =
         format!("its gate would refuse its unit's settings: {}", judged.await.ok()?.err()?);
     Trouble::new(START_REFUSED, detail, "correct them before its next start")
+}
+
+/// Finds a running member whose process uses another directory than the configured one.
+pub(super) async fn in_process(config: &Config) -> Option<Trouble> {
+    let guarded = config.gate.directory.as_ref()?;
+    wrong_directory(&Box::pin(running_elsewhere(config, guarded)).await?, guarded)
+}
+
+fn wrong_directory(used: &Path, guarded: &Path) -> Option<Trouble> {
+    let (used, guarded) = (used.display(), guarded.display());
+    let detail = format!("it keeps the data in {used}, but its agent's settings name {guarded}");
+    let cure =
+        "correct `data_dir` in quorate.toml, and run `quorate up` with that file on its host";
+    Trouble::new(OTHER_DIRECTORY, detail, cure)
+}
+
+/// Returns the directory that the running member of `config` uses instead of `directory`.
+pub async fn running_elsewhere(config: &Config, directory: &Path) -> Option<PathBuf> {
+    Box::pin(used_instead(&config.remains().service()?, directory)).await
+}
+
+/// Returns the directory that the member's start command names, if the gate guards another. It runs
+/// no command of `config`, so root may call it on the settings of the agent's user.
+pub async fn starting_elsewhere(config: &Config) -> Option<PathBuf> {
+    let service = config.remains().service().filter(|it| !it.is_started_elsewhere())?;
+    named_instead(&service.launch().await.ok()?, config.gate.directory.as_ref()?)
 }
 
 /// A member without guarded data, such as a relay, may do without a gate.
@@ -215,7 +247,7 @@ async fn other_port(config: &Config, launch: &Launch) -> Option<Trouble> {
 /// Returns the data directory that `launch` or the system's own settings name, if the gate guards another.
 pub async fn other_directory(config: &Config, launch: &Launch) -> Option<PathBuf> {
     let guarded = config.gate.directory.as_ref()?;
-    if let Err(LaunchError::OtherDirectory { used, .. }) = check_data_directory(launch, guarded) {
+    if let Some(used) = named_instead(launch, guarded) {
         return Some(used);
     }
     installed_unit(config)?;

@@ -3,6 +3,8 @@
 //! The gate judges `[gate] directory`. A member that starts on another one could found an empty cluster
 //! behind an open gate (*one-writer*).
 
+use std::fs;
+use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -11,7 +13,8 @@ use quorate_member::host::disk_identity::resolved;
 use quorate_member::host::launch::{Launch, LaunchError};
 use quorate_member::probe::{Presence, Probe};
 use quorate_member::service::readiness::PROBE;
-use quorate_member::service::{Manager, Service};
+use quorate_member::service::{Manager, Run, Service};
+use quorate_platform::blocking;
 
 /// Checks that the gate will not refuse the start for its data directory. A unit passes, because
 /// the agent may be unable to read its environment files.
@@ -51,6 +54,60 @@ fn data_directory(launch: &Launch) -> Option<PathBuf> {
     named.filter(|path| launch.script_at().is_none() || is_literal(path)).map(PathBuf::from)
 }
 
+/// Returns the directory that the running member uses instead of `own`, if its process shows that.
+pub async fn used_instead(service: &Service, own: &Path) -> Option<PathBuf> {
+    if matches!(service.manager, Manager::Commands(_)) {
+        // Those commands name no process.
+        return None;
+    }
+    let (run, own) = (service.running().await.ok()??, own.to_owned());
+    let configured = service.launch().await.unwrap_or_default();
+    blocking::run(move || used_by(&run, configured, &own)).await.ok()?
+}
+
+/// Tries the process's own command, and then the `configured` one, because a server may overwrite its
+/// arguments. A command may have changed since the start, so the open files must confirm it.
+fn used_by(run: &Run, configured: Launch, own: &Path) -> Option<PathBuf> {
+    let (process, mut started) = (Launch::of_process(run.pid()?)?, configured.clone());
+    (started.command, started.environment) = (process.command, process.environment);
+    // The gate's in-memory copy of a configuration has a path that means another file in this process.
+    let is_readable = |launch: &Launch| {
+        let mut words = launch.command.iter().chain(launch.environment.values());
+        words.all(|word| !word.to_string_lossy().contains("/proc/self/"))
+    };
+    let launches = [started, configured].into_iter().filter(is_readable);
+    launches.filter_map(|launch| named_instead(&launch, own)).find(|used| {
+        let own = resolved(own);
+        run.uses(used) && (used.starts_with(&own) || !run.uses(&own))
+    })
+}
+
+/// Returns the directory that `launch` names instead of `own`.
+pub fn named_instead(launch: &Launch, own: &Path) -> Option<PathBuf> {
+    let Err(LaunchError::OtherDirectory { used, .. }) = check_data_directory(launch, own) else {
+        return None;
+    };
+    Some(used)
+}
+
+/// Returns whether `directory` holds files of the member, unless this user cannot tell.
+pub fn has_data(directory: &Path) -> Option<bool> {
+    let entries = match fs::read_dir(directory) {
+        Ok(entries) => entries,
+        Err(why) if matches!(why.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Some(false);
+        }
+        Err(_) => return None,
+    };
+    for entry in entries {
+        let name = entry.ok()?.file_name();
+        if name != "lost+found" && !name.as_encoded_bytes().starts_with(b".quorate-") {
+            return Some(true);
+        }
+    }
+    Some(false)
+}
+
 /// Checks that the agent could stop the member that `own` probes, and that the gate knows its data. Describes
 /// its state.
 pub async fn can_stop(service: &Service, own: &Probe) -> Result<String, String> {
@@ -67,6 +124,29 @@ pub async fn can_stop(service: &Service, own: &Probe) -> Result<String, String> 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_running_member_uses_the_directory_in_which_it_has_files_open() {
+        let base = tempfile::tempdir().unwrap();
+        let base = base.path().canonicalize().unwrap();
+        let data = base.join("data");
+        fs::create_dir(&data).unwrap();
+        // This process stands for a member that has overwritten its arguments.
+        let (_store, run) =
+            (fs::File::create(data.join("db")).unwrap(), Run::Process(std::process::id()));
+        for (named, own, is_found) in [
+            ("data", "dtaa", true),
+            ("data", "", true),
+            ("data", "data", false),
+            ("planned", "data", false),
+            ("", "data", false),
+        ] {
+            let flag = format!("--data-dir={}", base.join(named).display());
+            let launch = Launch::new(["etcd", flag.as_str()], [], None);
+            let used = used_by(&run, launch, &base.join(own));
+            assert_eq!(used, is_found.then(|| data.clone()), "{named:?} {own:?}");
+        }
+    }
 
     #[test]
     fn a_start_on_another_directory_is_found_wherever_that_is_set() {

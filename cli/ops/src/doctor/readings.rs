@@ -1,10 +1,12 @@
 //! The checks of the members' readings: who participates, who writes, and whether data fell.
 
 use quorate_attest::charter::QuorumKind;
+use quorate_attest::id::MemberId;
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::carrier_of;
+use quorate_node::app::drift::OTHER_DIRECTORY;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
 use quorate_proto::planner::is_idle;
@@ -34,7 +36,9 @@ pub(super) fn check(
                 participation(readings, member, &subject, findings);
                 let shares_data = quorum != QuorumKind::Independent;
                 let about = (subject.as_str(), way_back(survey, cluster), shares_data);
-                fall(readings, (member, note), about, findings);
+                if !member.member.parse::<MemberId>().is_ok_and(|it| is_misread(readings, &it)) {
+                    fall(readings, (member, note), about, findings);
+                }
             }
             None => unread.push(member.member.as_str()),
         }
@@ -44,7 +48,8 @@ pub(super) fn check(
         findings.note("reading", &cluster.name, message);
     }
     let damaged = Vec::from_iter(readings.iter().filter_map(|(member, _)| {
-        let damage = readings.renewed(member).and(Damage::of(readings, member))?;
+        let damage = readings.renewed(member).and(Damage::of(readings, member));
+        let damage = damage.filter(|_| !is_misread(readings, member))?;
         Some((format!("{member} holds {} data", damage.class), damage.catches_up))
     }));
     // Beside wrong data, a comparison with the writer could blame the true copy.
@@ -56,6 +61,13 @@ pub(super) fn check(
         let fix = "keep every data directory, and check that the member's own volume is mounted";
         findings.add(result, "history", &cluster.name, message, fix);
     }
+}
+
+/// Returns whether the agent reads another directory than its member's, which says nothing about the
+/// data. The checks `members` and `gate` report that.
+fn is_misread(readings: &ClusterReadings, member: &MemberId) -> bool {
+    let trouble = readings.health(member).and_then(|health| health.trouble.as_ref());
+    trouble.is_some_and(|it| it.cause.as_str() == OTHER_DIRECTORY)
 }
 
 fn note_of<'a>(readings: &'a ClusterReadings, member: &MemberStatus) -> Option<&'a ReadingNote> {
@@ -164,12 +176,14 @@ fn histories(readings: &ClusterReadings, cluster: &str, findings: &mut Findings)
 mod tests {
     use quorate_attest::log_time::LogTime;
     use quorate_attest::reading::Reading;
+    use quorate_attest::reading::health::{Health, MemberCondition, Trouble};
 
     use super::super::Report;
     use super::*;
 
     /// Returns the problems of members with these roles, histories, positions and earlier positions.
-    fn problems(members: &[(Role, &str, u64, Option<u64>)]) -> Vec<(String, Outcome)> {
+    /// Each has a trouble with this `cause`.
+    fn problems(members: &[(Role, &str, u64, Option<u64>)], cause: &str) -> Vec<(String, Outcome)> {
         let (now, name) = (LogTime::MIN, |at: usize| format!("n{at}"));
         let names = (0..members.len()).map(|at| name(at).parse().unwrap());
         let mut readings = ClusterReadings::new(names, now);
@@ -186,6 +200,9 @@ mod tests {
             let mut note = ReadingNote::new(names, now, reading);
             note.highest = highest.map(|it| (it, now));
             readings.insert(&name(at).parse().unwrap(), note);
+            let mut health = Health::new(MemberCondition::Participating, now);
+            health.trouble = Trouble::new(cause, "detail", "cure");
+            readings.set_health(&name(at).parse().unwrap(), Some(health));
             cluster.members.push(MemberStatus { member: name(at), ..MemberStatus::default() });
         }
         let survey = CoordinatorSurvey {
@@ -211,8 +228,19 @@ mod tests {
         ] {
             let expected =
                 Vec::from_iter(expected.map(|(check, result)| (check.to_owned(), result)));
-            assert_eq!(problems(&[(Role::Writer, "a", 9, None), second]), expected, "{second:?}");
+            assert_eq!(
+                problems(&[(Role::Writer, "a", 9, None), second], "busy"),
+                expected,
+                "{second:?}"
+            );
         }
+    }
+
+    #[test]
+    fn data_is_not_called_lost_while_the_agent_reads_another_directory() {
+        let fallen = [(Role::Writer, "a", 2, Some(10))];
+        assert_eq!(problems(&fallen, "busy"), [("position".to_owned(), Outcome::Failed)]);
+        assert!(problems(&fallen, OTHER_DIRECTORY).is_empty());
     }
 
     #[test]

@@ -3,12 +3,13 @@
 //! The gate judges the directory that the agent's settings name. With a mistyped one, it would take the
 //! member for wiped and refuse every start.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use quorate_node::Config;
+use quorate_node::app::drift;
 use quorate_platform::file;
 use quorate_platform::identity::Role;
+use quorate_systems::directory::has_data;
 use toml::Table;
 
 use super::folder::State;
@@ -18,16 +19,13 @@ use crate::background::Folder;
 use crate::failure::Failure;
 
 impl Host<'_> {
-    /// Refuses a change from a directory with data to one without.
-    pub(super) fn check_member_data(&self, folder: &Folder) -> Result<(), Failure> {
+    /// Refuses a change to a directory without the data, or to another than the member's own command names.
+    pub(super) async fn check_member_data(&self, folder: &Folder) -> Result<(), Failure> {
         let Some((cluster, member)) = &self.own.member else { return Ok(()) };
         if folder.role != Role::Agent || folder.state() != State::Joined {
             return Ok(());
         }
-        let Some((old, new)) = self.directories(folder) else { return Ok(()) };
-        if has_data(&old) != Some(true) || has_data(&new) != Some(false) {
-            return Ok(());
-        }
+        let Some((used, fact)) = Box::pin(self.left_behind(folder)).await else { return Ok(()) };
         let overrides: [&[&str]; 2] = [
             &["host", self.own.name.as_str(), "agent", "gate", "directory"],
             &["agent", "gate", "directory"],
@@ -36,25 +34,45 @@ impl Host<'_> {
             Some(key) => self.file.line(key),
             None => self.file.line(&["cluster", cluster.as_str(), "data_dir"]),
         };
-        let (old, new) = (old.display(), new.display());
-        let why = format!("{member} has its data in {old}, but {new} is missing or empty");
-        Err(self.file.refuse(line, why).help(format!(
-            "correct the directory in the file. To move the data, stop the member, move the data \
-             to {new}, and repeat this command"
-        )))
+        let why = format!("{member} has its data in {}, but {fact}", used.display());
+        Err(self.file.refuse(line, why).help(
+            "correct the directory in the file. To move the data, stop the member, move the data, \
+             name the new place in the member's own settings too, and repeat this command",
+        ))
     }
 
-    /// Returns the member's directory now and under the file. Settings that cannot be read or rendered
-    /// are reported by the step that writes them.
-    fn directories(&self, folder: &Folder) -> Option<(PathBuf, PathBuf)> {
+    /// Returns the member's data directory, and a fact about the file's that contradicts it. Settings
+    /// that cannot be read or rendered are reported by the step that writes them.
+    async fn left_behind(&self, folder: &Folder) -> Option<(PathBuf, String)> {
         let mut unused = Report::default();
         let update = Update::of(folder, |id, around| self.render(id, around, &mut unused)).ok()?;
-        Some((directory(folder, None)?, directory(folder, Some(&update))?))
+        let (before, after) = (written(folder, None)?, written(folder, Some(&update))?);
+        let (old, new) = (directory(folder, &before)?, directory(folder, &after)?);
+        if old == new {
+            return None;
+        }
+        if has_data(&old) == Some(true) && has_data(&new) == Some(false) {
+            return Some((old, format!("{} is missing or empty", new.display())));
+        }
+        // The running process is found by the former settings, and the next start follows the new ones.
+        let config = |table| Config::of_written(table, &folder.config()).ok().map(Box::new);
+        let (before, after) = (config(before)?, config(after));
+        let used = match Box::pin(drift::running_elsewhere(&before, &new)).await {
+            Some(used) => used,
+            None => Box::pin(drift::starting_elsewhere(after.as_deref()?)).await?,
+        };
+        let fact = format!("the file names {}", new.display());
+        (has_data(&used) != Some(false)).then_some((used, fact))
     }
 }
 
-/// Returns the directory that the agent guards, after `update` and any recorded move.
-fn directory(folder: &Folder, update: Option<&Update>) -> Option<PathBuf> {
+/// Returns the directory that an agent with these `settings` guards.
+fn directory(folder: &Folder, settings: &Table) -> Option<PathBuf> {
+    Some(folder.path.join(settings.get("gate")?.get("directory")?.as_str()?))
+}
+
+/// Returns the agent's settings, after `update` and any recorded move.
+fn written(folder: &Folder, update: Option<&Update>) -> Option<Table> {
     let read = |path: &Path| -> Result<Option<Table>, String> {
         let text = match update.and_then(|it| it.new_text(folder, path)) {
             Some(text) => text.to_owned(),
@@ -63,24 +81,5 @@ fn directory(folder: &Folder, update: Option<&Update>) -> Option<PathBuf> {
         };
         file::tidy(&text).parse::<Table>().map(Some).map_err(|why| why.to_string())
     };
-    let settings = quorate_node::Config::written(&folder.config(), &read).ok()?;
-    Some(folder.path.join(settings.get("gate")?.get("directory")?.as_str()?))
-}
-
-/// Returns whether `directory` holds files of the member, unless this user cannot tell.
-fn has_data(directory: &Path) -> Option<bool> {
-    let entries = match fs::read_dir(directory) {
-        Ok(entries) => entries,
-        Err(why) if matches!(why.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            return Some(false);
-        }
-        Err(_) => return None,
-    };
-    for entry in entries {
-        let name = entry.ok()?.file_name();
-        if name != "lost+found" && !name.as_encoded_bytes().starts_with(b".quorate-") {
-            return Some(true);
-        }
-    }
-    Some(false)
+    Config::written(&folder.config(), &read).ok()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::BufReader;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use quorate_platform::uptime::Uptime;
@@ -175,6 +175,12 @@ pub(crate) fn cpu_wait(pid: i32) -> Duration {
 /// Returns the time of the boot by the current wall clock, rounded down to a second.
 pub(crate) fn boot_time() -> Option<SystemTime> {
     SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(proc::value("/proc/stat", "btime ")?))
+}
+
+/// Returns whether `pid` works in `directory`, or has one of its files open.
+pub(crate) fn uses(pid: i32, directory: &Path) -> bool {
+    let links = proc::entries(format!("/proc/{pid}/fd")).chain([format!("/proc/{pid}/cwd").into()]);
+    links.flat_map(fs::read_link).any(|path| path.starts_with(directory))
 }
 
 /// Returns whether `pid` holds a TCP socket that listens at `authority`, written `host:port`. For a

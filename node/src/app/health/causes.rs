@@ -98,7 +98,7 @@ pub(super) async fn search(
     }
 }
 
-/// Keeps `found` current with the changes of the member's unit that its gate cannot follow.
+/// Keeps `found` current with the changes of the member's set-up that its gate cannot follow.
 pub(super) async fn watch_unit(
     config: &Config,
     mut phases: watch::Receiver<Phase>,
@@ -106,19 +106,29 @@ pub(super) async fn watch_unit(
 ) {
     // A system file's checks start programs.
     let has_commands = config.adapter.contains_key(systems::system_file::NAME);
-    while drift::installed_unit(config).is_some() {
+    let is_installed = drift::installed_unit(config).is_some();
+    // A process keeps its directory, so one that has the right one is examined once in each phase.
+    let mut is_process_due = true;
+    loop {
         let works = *phases.borrow_and_update() == Phase::Well;
-        if let Ok(trouble) = patience::timeout(ASK * 3, Box::pin(drift::find(config, works))).await
-        {
+        let find = async {
+            if is_process_due && let Some(trouble) = Box::pin(drift::in_process(config)).await {
+                return (true, Some(trouble));
+            }
+            (false, Box::pin(drift::find(config, works)).await)
+        };
+        let answer = patience::timeout(ASK * 3, Box::pin(find)).await;
+        if let Ok((is_in_process, trouble)) = answer {
+            is_process_due = is_in_process;
             found.send_replace(trouble);
         }
         let pause = if has_commands && works { WELL_EVERY } else { SEARCH_EVERY };
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            Ok(()) = phases.changed() => {}
+            () = tokio::time::sleep(pause), if is_installed || is_process_due => {}
+            Ok(()) = phases.changed() => is_process_due = true,
+            else => return,
         }
     }
-    std::future::pending().await
 }
 
 async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<Trouble> {

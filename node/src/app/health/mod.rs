@@ -33,7 +33,7 @@ use self::causes::{Causes, Phase};
 pub use self::classify::{ProcessState, Signs};
 use self::track::Track;
 use self::work::{Subject, Work};
-use super::drift::{OTHER_PORT, START_REFUSED};
+use super::drift::{OTHER_DIRECTORY, OTHER_PORT, START_REFUSED};
 use super::stops::Stops;
 use crate::adapters::Adapters;
 use crate::config::Config;
@@ -259,8 +259,10 @@ impl HealthWatch {
         } else if is_kept_down || trouble.as_ref().is_some_and(Trouble::is_damage) {
             trouble
         } else {
-            // Every other sign follows from a start that is refused, or from a port that has changed.
-            let explains = |it: &Trouble| [START_REFUSED, OTHER_PORT].contains(&it.cause.as_str());
+            // Every other sign follows from a start that is refused, or from a wrong port or directory.
+            let explains = |it: &Trouble| {
+                [START_REFUSED, OTHER_PORT, OTHER_DIRECTORY].contains(&it.cause.as_str())
+            };
             drift.filter(explains).or(trouble)
         };
     }

@@ -39,7 +39,10 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
     let fix = "correct that before the member is stopped; see docs/reference/gate.md";
     let health = adapters.agent().own_health().get();
     let works = health.is_some_and(|it| it.condition == MemberCondition::Participating);
-    let drift = Box::pin(drift::find(config, works)).await;
+    let drift = match Box::pin(drift::in_process(config)).await {
+        None => Box::pin(drift::find(config, works)).await,
+        found @ Some(_) => found,
+    };
     let drift = drift.map(|it| HostCheck::failed("gate", it.detail, it.cure));
     let gate = Vec::from_iter(drift.or(refused.map(|why| HostCheck::failed("gate", why, fix))));
     [read, limits, gate].concat()

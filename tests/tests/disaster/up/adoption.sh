@@ -44,4 +44,11 @@ mv etcd moved
 data_dir moved
 gives '.changed' up "$host" --no-start
 grep -qF "$PWD/moved" n1/agent/*.toml
+
+# Another directory with files is refused too, if the member's own command names its data.
+printf '%s\n' '[host.n1.agent.member_process]' "command = [\"etcd\", \"--data-dir=$PWD/moved/n1\"]" >> "$FILE"
+mkdir -p other/n1
+touch other/n1/db
+data_dir other
+refused 'n1 has its data in .*/moved/n1, but the file names' up "$host" --no-start
 echo passed

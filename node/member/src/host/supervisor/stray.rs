@@ -7,7 +7,6 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_platform::proc;
 use rustix::process::Signal;
 
 use super::family::Family;
@@ -23,18 +22,12 @@ pub(crate) fn find(addresses: &[&str], data: &Path) -> Option<Running> {
     let is_member = |Running { pid, .. }: &Running| {
         // A rehearsal has the same address and paths in a network of its own.
         network(&pid.to_string()).as_ref() == Some(&own_network)
-            && uses(*pid, &data)
+            && procfs::uses(*pid, &data)
             && addresses.iter().any(|address| procfs::listens(*pid, address))
             // The command that reads a stopped member's disk may run the member's program.
             && !procfs::has_variable(*pid, ORDER)
     };
     procfs::all().map(|stat| stat.running).filter(is_member).min_by_key(|it| (it.start, it.pid))
-}
-
-/// Returns whether `pid` works in `directory`, or has one of its files open.
-fn uses(pid: i32, directory: &Path) -> bool {
-    let links = proc::entries(format!("/proc/{pid}/fd")).chain([format!("/proc/{pid}/cwd").into()]);
-    links.flat_map(fs::read_link).any(|path| path.starts_with(directory))
 }
 
 /// Stops `stray` with its descendants, and kills them after `grace`.
