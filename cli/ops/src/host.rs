@@ -20,6 +20,7 @@ use std::net::{TcpListener, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use quorate_attest::id::Digest;
+use quorate_attest::number::Epoch;
 use quorate_attest::watch::HostMode;
 use quorate_node::state::arming;
 use quorate_platform::identity::Role;
@@ -28,10 +29,12 @@ use serde::Serialize;
 use self::folder::State;
 pub(crate) use self::settings::Update;
 pub use self::turn::Service;
+use crate::admission::Standing;
 use crate::background::{self, Folder};
 use crate::description::{self, DeploymentFile};
 use crate::failure::Failure;
 use crate::install::{Dir, Machine};
+use crate::membership::{Difference, difference};
 
 /// The roles of a host, in the order in which their daemons start.
 pub const ROLES: [Role; 2] = [Role::Coordinator, Role::Agent];
@@ -80,6 +83,9 @@ pub struct Report {
     /// The agent's configuration, and whether the caller must now arm or disarm its host.
     #[serde(skip)]
     pub arming: Option<(PathBuf, bool)>,
+    /// The epoch of the agent's newest charter, if the file describes another charter.
+    #[serde(skip)]
+    pub differs_from: Option<Epoch>,
 }
 
 impl Report {
@@ -185,8 +191,19 @@ impl<'a> Host<'a> {
         }
         if report.waiting_for.is_none() {
             Box::pin(self.plan_arming(&mut report)).await?;
+            report.differs_from = self.differing_charter();
         }
         Ok(report)
+    }
+
+    /// Compares the file with the newest charter that the agent has kept, so that no coordinator is
+    /// awaited. A coordinator's folder shows only the charter with which it has joined.
+    fn differing_charter(&self) -> Option<Epoch> {
+        self.own.member.as_ref()?;
+        let agent = self.folder(Role::Agent);
+        let standing = Standing::of(agent.charter().ok()?, agent.load().ok()?.coordinators());
+        let compared = difference(self.file, Some(&standing), &[]);
+        (!matches!(compared, Ok(Difference::None(_)))).then_some(standing.charter.epoch)
     }
 
     /// Reports a change, and returns whether to make it.

@@ -48,6 +48,13 @@ impl Standing {
         self.dead.extend(members.iter().map(|member| format!("{cluster}/{member}")));
     }
 
+    /// Returns the state as far as one `charter` shows it. It suits a comparison, but no draft to sign.
+    pub(crate) fn of(charter: Charter, coordinators: BTreeMap<u64, CoordinatorAddress>) -> Self {
+        let last_id = charter.node_ids().max().unwrap_or_default();
+        let used = charter.keys().map(|key| key.public().clone()).collect();
+        Self { charter, coordinators, last_id, used, dead: BTreeSet::new() }
+    }
+
     /// Returns the state after `charters`, as the coordinators would report it.
     #[cfg(test)]
     pub(crate) fn after(charters: &[Charter]) -> Option<Self> {

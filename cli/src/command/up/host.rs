@@ -29,7 +29,7 @@ struct HostView {
 
 impl View for HostView {
     fn draw(&self, paper: &mut Paper) {
-        let Report { host, changes, warnings, settings, .. } = &self.report;
+        let Report { host, changes, warnings, settings, differs_from, .. } = &self.report;
         for (path, text) in settings {
             paper.heading(path.display());
             text.lines().for_each(|line| paper.line(format_args!("  {line}")));
@@ -41,12 +41,21 @@ impl View for HostView {
         for warning in warnings {
             paper.toned(Tone::Warn, format_args!("warning: {warning}"));
         }
+        if let Some(epoch) = differs_from {
+            let fact =
+                format!("the file differs from the newest charter that {host} has (epoch {epoch})");
+            paper.toned(Tone::Warn, format_args!("warning: {fact}"));
+            paper.line("If the file is outdated, repeat this command with the current one.");
+            paper.line("If it is newer than the charter, the operators run `quorate apply`.");
+        }
         match (self.waiting, self.changed) {
             (true, _) => wait_lines(&self.report).into_iter().for_each(|line| paper.line(line)),
+            (_, true) if self.dry_run => paper.line("Nothing was changed."),
+            (_, false) if differs_from.is_some() => paper.line("Nothing has changed."),
+            (_, true) if differs_from.is_some() => {}
             (_, false) => {
                 paper.toned(Tone::Good, format!("✔ {host} matches its file; nothing has changed"));
             }
-            (_, true) if self.dry_run => paper.line("Nothing was changed."),
             (_, true) => paper.toned(Tone::Good, format!("✔ {host} matches its file")),
         }
     }

@@ -22,6 +22,10 @@ wait "$waiting"
 jq -e '.epoch == 2 and (.waiting | not)' waited.json
 gives '.changed | not' apply ben
 
+# A host tells a file that the charter has left behind from the current one.
+eventually says 'differs from the newest charter that n1 has .epoch 2' quorate up other.toml --host n1 --into n1
+says 'n1 matches its file' up n1
+
 # A new operator gets her certificate although Ana, who has the authority, signs first and leaves.
 echo '[operator.dana]' >> quorate.toml
 gives '.changed and .waiting' apply dana
