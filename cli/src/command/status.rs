@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_attest::id::ClusterId;
+use quorate_attest::reading::Cause;
 use quorate_client::Filter;
 use quorate_node::app::drift;
 use quorate_ops::advice::{Condition, Recovery, examine, restrictions, ungated_hosts};
+use quorate_ops::clock::{ms_of, now_ms, timestamp_ms};
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_ops::settle;
-use quorate_proto::pb::v1::{ClusterReading, GetStatusRequest, GetStatusResponse, ServiceState};
+use quorate_proto::pb::v1::{
+    AgentState, ClusterReading, ClusterVerdict, GetStatusRequest, GetStatusResponse, ServiceState,
+};
 use quorate_proto::planner::in_context;
 
 use super::log::filter;
@@ -26,6 +30,8 @@ use crate::view::verdict;
 
 /// The time that the remaining coordinators get for their verdicts, after there was no quorum.
 const SURVIVORS_WITHIN: Duration = Duration::from_secs(2);
+/// The time by which a lost host's last check-in may follow its coordinator's last heartbeat.
+const LAST_CHECK_IN_WITHIN: Duration = Duration::from_secs(1);
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -182,6 +188,10 @@ async fn without_quorum(
     failure = Quorum::check_disks(&answers).err().unwrap_or(failure);
     let mut readings = readings.unwrap_or_default();
     readings.retain(|it| args.cluster.as_ref().is_none_or(|only| only.as_str() == it.cluster));
+    let now = now_ms();
+    for survivor in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
+        readings.iter_mut().for_each(|read| withdraw_outdated(read, survivor, now));
+    }
     let page = if readings.is_empty() {
         None
     } else {
@@ -213,6 +223,34 @@ async fn without_quorum(
         return Ok(Exit::NotServing);
     }
     Err(failure)
+}
+
+/// Makes a verdict unknown if it rests on agents that the `survivor` has not heard since it lost its quorum.
+/// They count as live for some more seconds, but may have been lost with the coordinators. Agents on other
+/// hosts check in again, which restores the verdict. An outage stands, because a loss cannot end it.
+fn withdraw_outdated(read: &mut ClusterReading, survivor: &GetStatusResponse, now_ms: u64) {
+    let verdict = read.verdict.as_mut().filter(|it| it.state() != ServiceState::NotServing);
+    let age = survivor.read.as_ref().and_then(|it| Duration::try_from(it.age?).ok());
+    let (Some(verdict), Some(age)) = (verdict, age) else { return };
+    let after_loss = now_ms.saturating_sub(ms_of(age)).saturating_add(ms_of(LAST_CHECK_IN_WITHIN));
+    let cluster = survivor.clusters.iter().filter(|it| it.name == read.cluster);
+    let unheard = cluster.flat_map(|it| &it.members).filter(|it| {
+        it.agent_state() == AgentState::Live
+            && timestamp_ms(it.agent_heard.as_ref()) < Some(after_loss)
+    });
+    let unheard = Vec::from_iter(unheard.map(|it| it.member.as_str())).join(", ");
+    if !unheard.is_empty() {
+        *verdict = ClusterVerdict {
+            state: ServiceState::Unknown.into(),
+            cause: Cause::Unconfirmed.to_string(),
+            summary: format!(
+                "coordinator {} has just lost its quorum, and has yet to hear from {unheard}; look \
+                 again in a few seconds",
+                survivor.coordinator_id
+            ),
+            ..ClusterVerdict::default()
+        };
+    }
 }
 
 /// Returns the status, the advice and the conditions as far as the stale `session` knows them.
@@ -327,7 +365,8 @@ async fn recovery(
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::pb::v1::ClusterVerdict;
+    use quorate_proto::pb::v1::{ClusterStatus, MemberStatus, ReadState};
+    use quorate_proto::wkt::Timestamp;
 
     use super::*;
 
@@ -346,6 +385,42 @@ mod tests {
         assert_eq!(code(&[Degraded, Unknown]), 11);
         assert_eq!(code(&[NotServing, Unknown, Degraded]), 12);
         assert_eq!(code(&[]), 11);
+    }
+
+    #[test]
+    fn without_a_quorum_a_cluster_serves_only_by_check_ins_since_the_loss() {
+        use AgentState::{Live, Silent};
+        use ServiceState::{Degraded, NotServing, Serving, Unknown};
+        // The quorum was lost in second 100, and it is now second 105.
+        let shown = |state: ServiceState, (agent, seconds): (AgentState, i64)| {
+            let member = |name: &str, agent: AgentState, seconds| MemberStatus {
+                member: name.to_owned(),
+                agent_state: agent.into(),
+                agent_heard: Some(Timestamp { seconds, nanos: 0 }),
+                ..MemberStatus::default()
+            };
+            let members = vec![member("n1", Live, 104), member("n2", agent, seconds)];
+            let age = Some(Duration::from_secs(5).into());
+            let survivor = GetStatusResponse {
+                clusters: vec![ClusterStatus { members, ..ClusterStatus::default() }],
+                read: Some(ReadState { age, ..ReadState::default() }),
+                ..GetStatusResponse::default()
+            };
+            let verdict = Some(ClusterVerdict { state: state.into(), ..Default::default() });
+            let mut read = ClusterReading { verdict, ..ClusterReading::default() };
+            withdraw_outdated(&mut read, &survivor, 105_000);
+            read.verdict.unwrap()
+        };
+        for (given, other, expected) in [
+            (Serving, (Live, 100), Unknown),
+            (Degraded, (Live, 99), Unknown),
+            (Serving, (Live, 103), Serving),
+            (Degraded, (Silent, 50), Degraded),
+            (NotServing, (Live, 99), NotServing),
+        ] {
+            assert_eq!(shown(given, other).state(), expected, "{given:?} with {other:?}");
+        }
+        assert!(shown(Serving, (Live, 99)).summary.contains("yet to hear from n2;"));
     }
 
     #[test]
