@@ -346,12 +346,14 @@ impl EtcdAdapter {
             return Trouble::new("learner", "it is a learner", "promote it once it has caught up");
         }
         // This read passes through the Raft loops of a majority, each of which waits for its log's disk.
+        // It also fails right after the loss of a majority, until this member gives up on its leader.
         let left = end.saturating_duration_since(Instant::now());
         match self.own.catch_up(status, left).await {
             Err(failed) if failed.may_pass() => Trouble::new(
                 cause::BUSY,
-                "it does not keep up with a quorum",
-                "check the members' disk latency and their peer links",
+                "it gets no answer from a quorum in time",
+                "check that the other members run and can be reached, and only if they do, every \
+                 member's disk latency",
             ),
             Ok(()) | Err(_) => None,
         }
