@@ -134,6 +134,7 @@ impl Letter {
 pub struct Doors {
     network: NetworkName,
     requests: Vec<(HostPort, String)>,
+    unreached: Vec<HostPort>,
 }
 
 impl Doors {
@@ -142,12 +143,25 @@ impl Doors {
         network: &NetworkName,
         addresses: impl IntoIterator<Item = HostPort>,
     ) -> Self {
-        let knock = async |address: HostPort| match call(&address, &Call::Request).await {
-            Ok(Answer::Request(line)) => Some((address, line)),
-            _ => None,
+        use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
+        let knock = async |address: HostPort| {
+            let answer = call(&address, &Call::Request).await;
+            (address, answer)
         };
-        let answers = join_all(addresses.into_iter().map(knock)).await;
-        Self { network: network.clone(), requests: answers.into_iter().flatten().collect() }
+        let (mut requests, mut unreached) = (Vec::new(), Vec::new());
+        for (address, answer) in join_all(addresses.into_iter().map(knock)).await {
+            match answer.map_err(|error| error.kind()) {
+                Ok(Answer::Request(line)) => requests.push((address, line)),
+                Err(TimedOut | HostUnreachable | NetworkUnreachable) => unreached.push(address),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Self { network: network.clone(), requests, unreached }
+    }
+
+    /// Returns whether nothing has answered or refused the knock at `address`, so that a host may wait there.
+    pub(crate) fn is_unreached(&self, address: &HostPort) -> bool {
+        self.unreached.contains(address)
     }
 
     /// Returns each door's address, and the line of its request, which is not verified.
@@ -254,4 +268,26 @@ async fn receive<T: DeserializeOwned>(stream: impl AsyncRead + Unpin, max: u64) 
     let mut bytes = Vec::new();
     stream.take(max).read_to_end(&mut bytes).await?;
     Ok(serde_json::from_slice(&bytes)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_knock_that_times_out_is_told_from_one_that_is_refused() {
+        let listen = async || {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let port = listener.local_addr().unwrap().port();
+            (listener, HostPort { host: "127.0.0.1".to_owned(), port })
+        };
+        let ((_never_accepts, slow), (daemon, taken)) = (listen().await, listen().await);
+        let network: NetworkName = "q.org/prod".parse().unwrap();
+        let refuse = async { drop(daemon.accept().await) };
+        let (doors, ()) =
+            tokio::join!(Doors::find(&network, [slow.clone(), taken.clone()]), refuse);
+        assert!(doors.is_empty() && doors.is_unreached(&slow) && !doors.is_unreached(&taken));
+    }
 }

@@ -17,6 +17,7 @@ use super::reporter::Turn;
 use super::{Guide, names};
 use crate::admission::{self, Standing};
 use crate::description::{DeploymentFile, Host};
+use crate::door::Doors;
 use crate::failure::Failure;
 use crate::failure::exit::Exit;
 use crate::guide::confirm::{Danger, Question, unconfirmed};
@@ -38,6 +39,11 @@ fn fingerprints(successors: &[Successor]) -> String {
 
 fn hosts(successors: &[Successor]) -> Vec<&Applicant> {
     successors.iter().map(|it| &it.host).collect()
+}
+
+/// Returns whether no agent of the dead `member` runs.
+fn has_no_agent(agenda: &Agenda, member: &MemberId) -> bool {
+    agenda.lost.contains(member) || agenda.joined.contains(member)
 }
 
 impl Guide<'_> {
@@ -107,16 +113,16 @@ impl Guide<'_> {
             Some(Successor { member, host })
         };
         let (mut listed, mut new): (Vec<_>, Vec<_>) = tables
-            .into_iter()
+            .iter()
+            .cloned()
             .filter_map(successor)
             .partition(|it| it.host.request.is_listed_in(&standing.charter));
         // A host that has joined and was lost later needs a successor, and not its grant.
         listed.retain(|it| agenda.joined.contains(&it.member));
-        let is_silent =
-            |it: &Successor| agenda.lost.contains(&it.member) || agenda.joined.contains(&it.member);
-        new.retain(|it| is_silent(it) || it.host.is_named);
+        new.retain(|it| has_no_agent(agenda, &it.member) || it.host.is_named);
         let unknown = named.iter().find(|one| found.iter().all(|it| it.fingerprint() != **one));
         let obstacle = self.obstacle(&new, unknown, agenda);
+        let obstacle = obstacle.or_else(|| self.unreached_host(unknown?, &tables, &doors, agenda));
         new.retain(|it| named.is_empty() || it.host.is_named);
         if listed.is_empty() && new.is_empty() && obstacle.is_none() {
             // An admitted host has closed its door, so its fingerprint is unknown too.
@@ -171,9 +177,10 @@ impl Guide<'_> {
         unknown: Option<&Digest>,
         agenda: &Agenda,
     ) -> Option<((&'static str, String), Vec<Next>)> {
-        let is_silent = |member| agenda.lost.contains(member) || agenda.joined.contains(member);
         // The coordinators would take that agent's signs of life for those of its successor.
-        if let Some(Successor { member, .. }) = new.iter().find(|it| !is_silent(&it.member)) {
+        if let Some(Successor { member, .. }) =
+            new.iter().find(|it| !has_no_agent(agenda, &it.member))
+        {
             let summary = format!(
                 "Another agent of {member} still runs. To replace it, stop it and any coordinator on \
                  its host; to keep it, name no new host for it."
@@ -202,6 +209,29 @@ impl Guide<'_> {
             let line = self.reporter.line().option("--fingerprint", fingerprints(new));
             (("requested", summary), vec![self.by_caller_as(line, why).optional(true)])
         })
+    }
+
+    /// Returns the report that holds back a rejoin onto a running host, if the host with the fingerprint
+    /// `unknown` may be waiting to replace it. An admitted host has no door either, but refuses the knock.
+    fn unreached_host(
+        &self,
+        unknown: &Digest,
+        tables: &[(MemberId, &Host)],
+        doors: &Doors,
+        agenda: &Agenda,
+    ) -> Option<((&'static str, String), Vec<Next>)> {
+        let (member, host) = tables.iter().find(|(member, host)| {
+            !has_no_agent(agenda, member) && doors.is_unreached(&host.door())
+        })?;
+        let summary = format!(
+            "No host with the fingerprint {unknown} has answered, and {}, the address of {member} in \
+             quorate.toml, cannot be reached. An agent of {member} runs, perhaps on the host that is to \
+             be replaced, so nothing is rejoined. Check that address, the network, and that `quorate up` \
+             still waits there.",
+            host.door()
+        );
+        let keep = self.by_caller("Or, to keep the host whose agent runs, name no fingerprint:");
+        Some((("requested", summary), vec![keep.optional(true)]))
     }
 
     /// Signs the amendment for `new`, and submits it or asks for the other signatures.
