@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use clap::{Args, Subcommand};
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
-use quorate_proto::pb::v1::{Decision, InspectSinksResponse, ListNotificationsRequest};
+use quorate_proto::pb::v1::{
+    Decision, InspectSinksResponse, ListNotificationsRequest, TestSinkResponse,
+};
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -154,9 +156,15 @@ async fn test(args: &TestArgs, env: &Env) -> CommandResult {
         return Err(failure.help("add [notify.sinks.NAME] to coordinator.toml, and restart"));
     }
     let mut tests = Vec::new();
-    for id in coordinators.iter().map(|one| one.coordinator_id) {
+    for one in &coordinators {
         for name in &names {
-            tests.push(session.client.test_sink(id, (*name).clone()).await?);
+            let (coordinator_id, sink) = (one.coordinator_id, (*name).clone());
+            tests.push(if one.sinks.iter().any(|it| it.name == sink) {
+                session.client.test_sink(coordinator_id, sink).await?
+            } else {
+                let error = "it has no such sink; see `quorate doctor --all`".to_owned();
+                TestSinkResponse { coordinator_id, sink, delivered: false, error }
+            });
         }
     }
     let is_good = is_whole && tests.iter().all(|test| test.delivered);

@@ -136,6 +136,22 @@ async fn a_test_opens_one_alert_and_resolves_it() {
     assert!(all[0].json["event_action"] == "trigger" && all[5].json["event_action"] == "resolve");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_test_goes_on_after_a_coordinator_that_lacks_the_sink() {
+    let (mut deployment, fake) = (Options::of(3).build(), FakeSink::start().await);
+    let first = deployment.coordinators[&1].folder.join("coordinator.toml");
+    let without_sink = std::fs::read(&first).expect("a configuration");
+    configure(&deployment, &webhook("hook", &fake.url("/hook")));
+    std::fs::write(first, without_sink).expect("written");
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let tested = paste(&deployment, "o1", "quorate notify test");
+    let page = String::from_utf8_lossy(&tested.stdout);
+    assert_eq!(tested.status.code(), Some(3), "{tested:?}");
+    assert_eq!(page.matches("it has no such sink").count(), 1, "{page}");
+    assert_eq!(page.matches("delivered").count(), 2, "{page}");
+}
+
 /// `QUORATE_PYTHON` names the interpreter, if it is not `python3`.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Python with standardwebhooks"]
