@@ -42,8 +42,7 @@ pub async fn rejoin(
         question.settle(&submit.confirm, None, console).map(|_| None)
     };
     let ended = propose_after(Some(&review), intent, submit, console).await;
-    let is_needed = |it: &Failure| it.message.ends_with(&replaceable::Obstacle::Needed.to_string());
-    if ended.as_ref().is_err_and(is_needed)
+    if ended.as_ref().is_err_and(is_irreplaceable)
         && Box::pin(is_declared_dead(cluster, &target, console)).await.unwrap_or(false)
     {
         let message = format!("{target} was declared dead, so its return needs a vote");
@@ -56,7 +55,7 @@ pub async fn rejoin(
 }
 
 /// Returns whether a declaration keeps `target` out. Its survivor alone is no quorum of the charter's members,
-/// so the agent's reason would be an outage that has ended.
+/// so the agent's reason may be an outage that has ended.
 async fn is_declared_dead(
     cluster: &ClusterId,
     target: &str,
@@ -90,10 +89,14 @@ fn check(proposal: &Proposal, preflights: &[pb::Preflight]) -> Result<(), Failur
     }
 }
 
+/// Returns whether the agent has found that one operator may not replace the member's data.
+fn is_irreplaceable(failure: &Failure) -> bool {
+    failure.metadata.get("check").is_some_and(|check| check == replaceable::CHECK)
+}
+
 /// Names the vote of people, if the rejoin would give data up.
 fn with_other_way(failure: Failure) -> Failure {
-    let check = failure.metadata.get("check");
-    if !failure.metadata.contains_key("loss") && check.is_none_or(|it| it != replaceable::CHECK) {
+    if !failure.metadata.contains_key("loss") && !is_irreplaceable(&failure) {
         return failure;
     }
     let vote = shell::quorate("proposal create rejoin").argument("member:NAME");
