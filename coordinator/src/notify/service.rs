@@ -27,8 +27,9 @@ const VERDICT_BYTES_MAX: usize = 560;
 /// within which a page is due for a late reading, the next look and the delivery.
 pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
-/// The time after which a quorum that was lost with several hosts is paged, whatever the outage's age.
-const LOST_HOSTS_AFTER: Duration = Duration::from_secs(3);
+/// A quorum that was lost with several hosts is paged at the second look, whatever the outage's age. That
+/// verdict has already waited for their agents to fall silent, and for their probes to time out.
+const LOST_HOSTS_AFTER: Duration = Duration::from_millis(500);
 /// The time after which a planned halt counts as an upgrade that has failed.
 const HALT_MAX: Duration = Duration::from_hours(1);
 /// A planned halt that returns within this time is the same one, as when the new version keeps crashing.
@@ -410,7 +411,7 @@ mod tests {
         let at = |second| LogTime::MIN.saturating_add(Span::from_secs(second));
         let cluster: ClusterId = "kv".parse().unwrap();
         let mut verdict = ClusterReport::new(cluster.clone(), Vec::new(), at(0)).verdict();
-        for (silent, noticed, paged) in [(0, 42, 44), (1, 37, 42), (2, 37, 40), (2, 35, 38)] {
+        for (silent, noticed, paged) in [(0, 42, 44), (1, 37, 42), (2, 37, 38), (2, 35, 36)] {
             verdict.concerns = (0..silent).map(|n| (format!("n{n}"), Concern::Silent)).collect();
             verdict.since = Some(at(30));
             let mut streaks = Streaks::default();

@@ -49,6 +49,10 @@ fn reference() -> String {
     for (exit, meaning) in MEANINGS {
         let _ = writeln!(text, "| {} | {meaning} |", exit.code());
     }
+    text.push_str(
+        "\n`status --check` exits with 10 if a cluster is degraded, 11 if its state is unknown, and 12 if \
+         it does not serve.\n",
+    );
     text.push_str("\nInterrupted by a signal: 130 (SIGINT) or 143 (SIGTERM).\n");
     push_remote(&mut text);
     push_local(&mut text);
