@@ -108,12 +108,18 @@ pub(super) async fn in_process(config: &Config) -> Option<Trouble> {
     wrong_directory(&Box::pin(running_elsewhere(config, guarded)).await?, guarded)
 }
 
+/// Blames the agent's settings only if their directory has no data of its own. Otherwise the member may
+/// have left its true data behind, and following it would give that up.
 fn wrong_directory(used: &Path, guarded: &Path) -> Option<Trouble> {
+    let is_mistyped = has_data(guarded) == Some(false) || used.starts_with(guarded);
     let (used, guarded) = (used.display(), guarded.display());
     let detail = format!("it keeps the data in {used}, but its agent's settings name {guarded}");
-    let cure =
-        "correct `data_dir` in quorate.toml, and run `quorate up` with that file on its host";
-    Trouble::new(OTHER_DIRECTORY, detail, cure)
+    let correct = "correct `data_dir` in quorate.toml, and run `quorate up` on its host";
+    if is_mistyped {
+        return Trouble::new(OTHER_DIRECTORY, detail, correct);
+    }
+    let cure = format!("if its true data is in the latter, start it there; otherwise {correct}");
+    Trouble::new(START_REFUSED, detail, cure)
 }
 
 /// Returns the directory that the running member of `config` uses instead of `directory`.
@@ -267,4 +273,20 @@ pub async fn moved_data(config: &Config) -> Option<PathBuf> {
     }
     let file = file_start(config).filter(FileStart::guards_unused_default)?;
     Box::pin(file.other_directory()).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_settings_are_blamed_only_if_their_directory_has_no_data_of_its_own() {
+        let base = tempfile::tempdir().unwrap();
+        let (used, left) = (base.path().join("used"), base.path().join("left"));
+        std::fs::create_dir_all(left.join("member")).unwrap();
+        let cause = |guarded: &Path| wrong_directory(&used, guarded).unwrap().cause.to_string();
+        assert_eq!(cause(&base.path().join("missing")), OTHER_DIRECTORY);
+        assert_eq!(cause(base.path()), OTHER_DIRECTORY);
+        assert_eq!(cause(&left), START_REFUSED);
+    }
 }
