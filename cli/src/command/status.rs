@@ -182,13 +182,13 @@ async fn without_quorum(
     mut failure: Failure,
 ) -> CommandResult {
     let session = session.stale(SURVIVORS_WITHIN.min(env.global.connection.timeout));
-    let client = &session.client;
+    let (client, asked_ms) = (&session.client, now_ms());
     let (answers, readings) =
         tokio::join!(Box::pin(client.status_everywhere()), Box::pin(client.cluster_readings()));
     failure = Quorum::check_disks(&answers).err().unwrap_or(failure);
     let mut readings = readings.unwrap_or_default();
     readings.retain(|it| args.cluster.as_ref().is_none_or(|only| only.as_str() == it.cluster));
-    let now = now_ms();
+    let now = coordinators_time(&readings).unwrap_or(asked_ms);
     for survivor in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
         readings.iter_mut().for_each(|read| withdraw_outdated(read, survivor, now));
     }
@@ -225,12 +225,23 @@ async fn without_quorum(
     Err(failure)
 }
 
+/// Returns the time at which a coordinator has listed `readings`, by its own clock.
+fn coordinators_time(readings: &[ClusterReading]) -> Option<u64> {
+    let times = readings.iter().flat_map(|it| &it.members).filter_map(|it| {
+        timestamp_ms(it.measured.as_ref())?.checked_add(ms_of(it.age?.try_into().ok()?))
+    });
+    times.min()
+}
+
 /// Makes a verdict unknown if it rests on agents that the `survivor` has not heard since it lost its quorum.
 /// They count as live for some more seconds, but may have been lost with the coordinators. Agents on other
-/// hosts check in again, which restores the verdict. An outage stands, because a loss cannot end it.
+/// hosts check in again, which restores the verdict. Only a verdict that the cluster serves can mislead.
 fn withdraw_outdated(read: &mut ClusterReading, survivor: &GetStatusResponse, now_ms: u64) {
-    let verdict = read.verdict.as_mut().filter(|it| it.state() != ServiceState::NotServing);
+    use ServiceState::{Degraded, Serving};
+    let verdict = read.verdict.as_mut().filter(|it| matches!(it.state(), Serving | Degraded));
     let age = survivor.read.as_ref().and_then(|it| Duration::try_from(it.age?).ok());
+    // An election may have ended since the failure.
+    let age = age.filter(|age| *age > LAST_CHECK_IN_WITHIN);
     let (Some(verdict), Some(age)) = (verdict, age) else { return };
     let after_loss = now_ms.saturating_sub(ms_of(age)).saturating_add(ms_of(LAST_CHECK_IN_WITHIN));
     let cluster = survivor.clusters.iter().filter(|it| it.name == read.cluster);
@@ -391,8 +402,8 @@ mod tests {
     fn without_a_quorum_a_cluster_serves_only_by_check_ins_since_the_loss() {
         use AgentState::{Live, Silent};
         use ServiceState::{Degraded, NotServing, Serving, Unknown};
-        // The quorum was lost in second 100, and it is now second 105.
-        let shown = |state: ServiceState, (agent, seconds): (AgentState, i64)| {
+        // It is now second 105, and the quorum was lost `age` seconds ago.
+        let shown = |state: ServiceState, (agent, seconds): (AgentState, i64), age| {
             let member = |name: &str, agent: AgentState, seconds| MemberStatus {
                 member: name.to_owned(),
                 agent_state: agent.into(),
@@ -400,7 +411,7 @@ mod tests {
                 ..MemberStatus::default()
             };
             let members = vec![member("n1", Live, 104), member("n2", agent, seconds)];
-            let age = Some(Duration::from_secs(5).into());
+            let age = Some(Duration::from_secs(age).into());
             let survivor = GetStatusResponse {
                 clusters: vec![ClusterStatus { members, ..ClusterStatus::default() }],
                 read: Some(ReadState { age, ..ReadState::default() }),
@@ -418,9 +429,11 @@ mod tests {
             (Degraded, (Silent, 50), Degraded),
             (NotServing, (Live, 99), NotServing),
         ] {
-            assert_eq!(shown(given, other).state(), expected, "{given:?} with {other:?}");
+            assert_eq!(shown(given, other, 5).state(), expected, "{given:?} with {other:?}");
         }
-        assert!(shown(Serving, (Live, 99)).summary.contains("yet to hear from n2;"));
+        assert!(shown(Serving, (Live, 99), 5).summary.contains("yet to hear from n2;"));
+        assert_eq!(shown(Serving, (Live, 103), 0).state(), Serving, "it has a quorum again");
+        assert_eq!(shown(Unknown, (Live, 99), 5).summary, "", "its own cause stands");
     }
 
     #[test]

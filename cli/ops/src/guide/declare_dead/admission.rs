@@ -230,7 +230,9 @@ impl Guide<'_> {
              still waits there.",
             host.door()
         );
-        let keep = self.by_caller("Or, to keep the host whose agent runs, name no fingerprint:");
+        let keep = self.by_caller(
+            "Or, if that host has been admitted, or to keep the one whose agent runs, name no fingerprint:",
+        );
         Some((("requested", summary), vec![keep.optional(true)]))
     }
 
