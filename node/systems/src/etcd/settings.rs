@@ -102,7 +102,9 @@ impl EtcdSettings {
 #[must_use]
 pub(crate) fn etcd_program(launch: &Launch) -> Option<PathBuf> {
     let words = launch.words().into_iter().filter(|word| !word.contains('='));
-    words.map(PathBuf::from).find(|word| word.ends_with("etcd") && !word.is_dir())
+    // A directory of that name is an argument, unless the word also finds a program on the `PATH`.
+    let is_program = |word: &Path| !launch.path(word).is_dir() || launch.find(word).is_some();
+    words.map(PathBuf::from).find(|word| word.ends_with("etcd") && is_program(word))
 }
 
 /// Returns the configuration file that etcd would read.
@@ -281,5 +283,21 @@ mod tests {
             let expected = Vec::from_iter(expected.iter().map(|name| folder.path().join(name)));
             assert_eq!(EtcdSettings::read(&launch).unwrap().certificates(), expected);
         }
+    }
+
+    #[test]
+    fn a_directory_called_etcd_neither_hides_the_program_nor_passes_for_it() {
+        let base = tempfile::tempdir().unwrap();
+        let (data, bin) = (base.path().join("etcd"), base.path().join("bin"));
+        [&data, &bin].into_iter().try_for_each(std::fs::create_dir).unwrap();
+        std::fs::write(bin.join("etcd"), "").unwrap();
+        let program = |command: &[&str]| {
+            let path = [("PATH".into(), bin.clone().into())];
+            etcd_program(&Launch::new(command, path, Some(base.path().to_owned())))
+        };
+        assert_eq!(program(&["etcd", "--data-dir", "etcd"]), Some("etcd".into()));
+        assert_eq!(program(&["nice", "etcd"]), Some("etcd".into()));
+        assert_eq!(program(&["wrapper", "--data-dir", "./etcd"]), None);
+        assert_eq!(program(&["wrapper", data.to_str().unwrap()]), None);
     }
 }
