@@ -151,13 +151,15 @@ impl Local {
                 changes.stopped.push(daemon.name());
             }
         }
-        let is_due =
-            |it: &&Folder| !options.no_start && (due.contains(it) || it.process().is_none());
-        let due = Vec::from_iter(daemons.iter().filter(is_due));
-        changes.started = due.iter().map(|it| it.name()).collect();
-        if !options.dry_run && !options.no_start {
-            Box::pin(self.start(&session, file, &due)).await?;
+        if options.no_start {
+            return Ok(changes);
         }
+        changes.started = if options.dry_run {
+            let is_due = |it: &&Folder| due.contains(it) || it.process().is_none();
+            daemons.iter().filter(is_due).map(Folder::name).collect()
+        } else {
+            Box::pin(self.start(&session, file, &daemons)).await?
+        };
         Ok(changes)
     }
 
@@ -183,21 +185,28 @@ impl Local {
         Ok(Some(update))
     }
 
-    /// Starts the daemons `due`, and waits until a decision can be made and carried out.
+    /// Starts the `daemons` that do not run, and waits until a decision can be made and carried out.
+    /// Returns the names of those that it has started.
     async fn start(
         &self,
         session: &Session,
         file: &DeploymentFile,
-        due: &[&Folder],
-    ) -> Result<(), Failure> {
-        let began = clock::now()?;
-        let mut started: Vec<Started> =
-            due.iter().map(|it| it.start()).collect::<Result<_, _>>()?;
+        daemons: &[Folder],
+    ) -> Result<Vec<String>, Failure> {
+        let (began, mut started) = (clock::now()?, Vec::<Started>::new());
         let wait = Wait::at_most(pace::stretch(READY_WITHIN), POLL);
         loop {
+            // A daemon may still have been shutting down at the last look.
+            for daemon in daemons {
+                if started.iter().all(|it| it.daemon != *daemon) && daemon.process().is_none() {
+                    started.push(daemon.start()?);
+                }
+            }
             let readiness = Box::pin(self.readiness(session, file, &started, began)).await;
             started.iter_mut().try_for_each(Started::check_alive)?;
-            let Err(missing) = readiness else { return Ok(()) };
+            let Err(missing) = readiness else {
+                return Ok(started.iter().map(|it| it.daemon.name()).collect());
+            };
             let late = Failure::local(LocalReason::WaitTimedOut, format!("not ready: {missing}"));
             wait.again_or(late.help(format!("the logs are in {}", self.state().display()))).await?;
         }
