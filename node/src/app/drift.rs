@@ -108,10 +108,10 @@ pub(super) async fn in_process(config: &Config) -> Option<Trouble> {
     wrong_directory(&Box::pin(running_elsewhere(config, guarded)).await?, guarded)
 }
 
-/// Blames the agent's settings only if their directory has no data of its own. Otherwise the member may
+/// Blames the agent's settings only if their directory has no data. Otherwise the member may
 /// have left its true data behind, and following it would give that up.
 fn wrong_directory(used: &Path, guarded: &Path) -> Option<Trouble> {
-    let is_mistyped = has_data(guarded) == Some(false) || used.starts_with(guarded);
+    let is_mistyped = has_data(guarded) == Some(false);
     let (used, guarded) = (used.display(), guarded.display());
     let detail = format!("it keeps the data in {used}, but its agent's settings name {guarded}");
     let correct = "correct `data_dir` in quorate.toml, and run `quorate up` on its host";
@@ -280,13 +280,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_settings_are_blamed_only_if_their_directory_has_no_data_of_its_own() {
+    fn the_settings_are_blamed_only_if_their_directory_has_no_data() {
         let base = tempfile::tempdir().unwrap();
         let (used, left) = (base.path().join("used"), base.path().join("left"));
         std::fs::create_dir_all(left.join("member")).unwrap();
         let cause = |guarded: &Path| wrong_directory(&used, guarded).unwrap().cause.to_string();
         assert_eq!(cause(&base.path().join("missing")), OTHER_DIRECTORY);
-        assert_eq!(cause(base.path()), OTHER_DIRECTORY);
+        assert_eq!(cause(base.path()), START_REFUSED, "the true data may lie beside it");
         assert_eq!(cause(&left), START_REFUSED);
     }
 }
