@@ -24,8 +24,9 @@ pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, finding
         return findings.note(CHECK, name, store.fact.clone());
     }
     let fix = if stores.is_empty() {
-        "set the cluster's `backup_store` in quorate.toml to a folder or s3://BUCKET, and run `quorate up` \
-         on each host; if other tools back the cluster up, pass --ignore member-backups"
+        "name a folder or s3://BUCKET: for etcd or a system file as `backup_store` in quorate.toml, followed \
+         by `quorate up`, and otherwise as `store` under [adapter.data] in each agent.toml, followed by a \
+         restart of the agents; if other tools back the cluster up, pass --ignore member-backups"
     } else {
         "run `quorate data backup` on a member's host"
     };
