@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc;
 use std::thread::{self, ScopedJoinHandle};
 
-use super::{Host, Result};
+use quorate_ops::failure::Failure;
 
 /// Waits for the result of `thread`, and passes its panic on.
 pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
@@ -12,7 +12,10 @@ pub(crate) fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
 }
 
 /// Calls `work` for all `hosts` at once.
-pub(crate) fn each<T: Send>(hosts: &[Host], work: impl Fn(Host) -> T + Sync) -> Vec<(Host, T)> {
+pub(crate) fn each<H: Copy + Send + Sync, T: Send>(
+    hosts: &[H],
+    work: impl Fn(H) -> T + Sync,
+) -> Vec<(H, T)> {
     let work = &work;
     thread::scope(|scope| {
         let calls =
@@ -22,7 +25,10 @@ pub(crate) fn each<T: Send>(hosts: &[Host], work: impl Fn(Host) -> T + Sync) -> 
 }
 
 /// Runs `job` for all hosts at once, and returns the failure of the first one that has one.
-pub(crate) fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
+pub(crate) fn on_each<H: Copy + Send + Sync>(
+    hosts: &[H],
+    job: impl Fn(H) -> Result<(), Failure> + Sync,
+) -> Result<(), Failure> {
     each(hosts, job).into_iter().try_for_each(|(_, done)| done)
 }
 
