@@ -24,9 +24,9 @@ pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, finding
         return findings.note(CHECK, name, store.fact.clone());
     }
     let fix = if stores.is_empty() {
-        "name a folder or s3://BUCKET: for etcd or a system file as `backup_store` in quorate.toml, followed \
-         by `quorate up`, and otherwise as `store` under [adapter.data] in each agent.toml, followed by a \
-         restart of the agents; if other tools back the cluster up, pass --ignore member-backups"
+        "name a folder or s3://BUCKET as the cluster's `backup_store` in quorate.toml, and run `quorate up` \
+         on each host; where that file does not set up the agents, name it as `store` under [adapter.data] \
+         in each agent.toml, and restart them; if other tools back the cluster up, pass --ignore member-backups"
     } else {
         "run `quorate data backup` on a member's host"
     };
