@@ -49,6 +49,23 @@ unit|store.service|"/srv/a\\b\"'"|"-/srv/a\\b\"'"
 unit|store.service|'''/srv/"a"''''|"-/srv/\"a\"'"
 END
 
+# The agent may write to a folder for backups in every mode, and a bucket needs no right.
+for store in s3://backups/kv /srv/backups; do
+    rm -rf staged
+    mkdir -p "$units"
+    printf '[Service]\nUser=etcd\nExecStart=/usr/bin/member\n' > "$units/store.service"
+    printf '[gate]\ndirectory = "/srv/a"\n[adapter.systemd]\nunit = "store.service"\n[adapter.data]\nstore = "%s"\n' "$store" > folder/agent.toml
+    installer unit folder
+    for mode in watching '' watching; do
+        become ${mode:+"$mode"}
+        case $store in
+            /*) [ "$(grep backups "$rights")" = 'ReadWritePaths="-/srv/backups"' ] ;;
+            *) if grep backups "$rights"; then exit 1; fi ;;
+        esac
+    done
+    grep -qxF 'ReadOnlyPaths="-/srv/a"' "$rights"
+done
+
 # Debian's PostgreSQL also gets a guard against pg_ctlcluster, which keeps the administrator's options.
 unit=postgresql@15-main.service
 options=staged/etc/postgresql/15/main/pg_ctl.conf

@@ -89,9 +89,11 @@ pub(super) fn set(
         Some(false) => (READS, Vec::from_iter(member.directory().map(str::to_owned))),
         None => (READS, Vec::new()),
     };
-    let is_outside =
-        |it: &&String| it.starts_with('/') && !it.starts_with("/var/lib/quorate-agent/");
-    for path in paths.iter().filter(is_outside).filter(|it| !it.contains(char::is_control)) {
+    // An agent that only watches takes backups too.
+    let store = member.text("adapter.data.store").map(|store| (WRITES, store));
+    let rights = paths.iter().map(|path| (key, path.as_str())).chain(store);
+    let is_outside = |it: &str| it.starts_with('/') && !it.starts_with("/var/lib/quorate-agent/");
+    for (key, path) in rights.filter(|(_, it)| is_outside(it) && !it.contains(char::is_control)) {
         let line = format!(
             "{key}\"-{}\"",
             path.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%")
