@@ -24,9 +24,10 @@ pub(super) fn check(survey: &CoordinatorSurvey, cluster: &ClusterStatus, finding
         return findings.note(CHECK, name, store.fact.clone());
     }
     let fix = if stores.is_empty() {
-        "name a folder or s3://BUCKET as the cluster's `backup_store` in quorate.toml, and run `quorate up` \
-         on each host; where that file does not set up the agents, name it as `store` under [adapter.data] \
-         in each agent.toml, and restart them; if other tools back the cluster up, pass --ignore member-backups"
+        "set the cluster's `backup_store` in quorate.toml and run `quorate up` on each host, or, if that \
+         key does not apply to this system, add [adapter.data] to each agent.toml (see \
+         docs/reference/actions.md#member-data); if other tools back the cluster up, pass --ignore \
+         member-backups"
     } else {
         "run `quorate data backup` on a member's host"
     };
