@@ -65,7 +65,7 @@ quorate log verify log.txt --charter prod/charter.leaf
 /// Adds what an installed host and a terminal would supply, and tries the wrong turns on the way.
 fn typed(command: &str) -> String {
     let confirm = "--confirm=example.org/prod";
-    match command.split(' ').nth(2).unwrap_or_default() {
+    match command.split(' ').skip(1).find(|word| *word != "recover").unwrap_or_default() {
         "collect" | "apply" => format!("{command} --config host1/coordinator/coordinator.toml"),
         "plan" => {
             format!("refused {command} --accept-loss 4\nrefused {command}\n{command} {confirm}")

@@ -38,7 +38,8 @@ eventually holds '.clusters[0].members[2].agentState == "AGENT_STATE_SILENT"' st
 says "$BACKUP n2 .* position 21 .* data restore $BACKUP" page 3 --config "$(config 1)"
 refused 'restore a backup: .quorate data restore' quorate proposal create declare-dead --survivor n1 \
     --dead n2=attest:off --dead n3=attest:off --reason test --dry-run
-says 'the backup is [0-9a-z ]+ old' quorate proposal create declare-dead --survivor n1 --dead n3=attest:off \
+# The rule `partition-not-death` refuses it at first.
+eventually says 'the backup is [0-9a-z ]+ old' quorate proposal create declare-dead --survivor n1 --dead n3=attest:off \
     --fenced n2=stop:decided --param "backup=$BACKUP" --reason test --dry-run \
     --playbook "$SHIPPED/s17-etcd-all-data-lost.toml"
 ANSWERS=(--stays-off n3 --confirm=kv --no-wait)
