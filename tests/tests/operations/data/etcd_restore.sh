@@ -46,7 +46,7 @@ ANSWERS=(--stays-off n3 --confirm=kv --no-wait)
 refused 'your word that these hosts are off: n3' page 4 --confirm=kv
 refused 'choose a newer backup, or give --accept-loss 3' page 4 --accept-loss 2 "${ANSWERS[@]}"
 says 'the backup is [0-9a-z ]+ old.* needs 1 more vote' page 4 --member n1 "${ANSWERS[@]}"
-says 'accepted data loss: 3.* declare-dead .*new host of n3.*sudo quorate up' page 1 --key=prod/operators/{ben,chen}/key.pem "${ANSWERS[@]}"
+says 'accepted data loss: 3.*new host of n3.*sudo quorate up.* declare-dead ' page 1 --key=prod/operators/{ben,chen}/key.pem "${ANSWERS[@]}"
 # shellcheck disable=SC2034 # The prelude counts the decisions in it.
 DECISION=2
 [ -z "$(etcd_at 1 get --prefix late/)" ]
