@@ -772,6 +772,8 @@ pub const ALL: &[Mutant] = &[
         "agents or a minority of the operators let an action go on without its copy"),
     mutant("demotion-keeps-no-copy", "last-copy", "demotion",
         "a former primary is rewound without a copy of its data"),
+    mutant("decision-releases-backups", "last-copy", "failed-restore",
+        "the backups from before a loss expire after a restore that has failed"),
     mutant("revisions-are-reused", "honest-outcome", "revisions",
         "a survivor gives the revisions of lost writes to new ones"),
     mutant("unchecked-backup-is-verified", "honest-outcome", "unchecked-backup",

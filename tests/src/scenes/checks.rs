@@ -8,7 +8,6 @@ use quorate_member::primitive::DiskRead;
 use quorate_member::probe::Fence;
 use quorate_node::action::Permits;
 use quorate_node::adapters::Adapters;
-use quorate_node::adapters::data::Progress;
 use quorate_node::app::open_checks;
 use quorate_node::config::Config;
 
@@ -69,23 +68,6 @@ pub(super) fn has_data(chance: Seed) -> Vec<String> {
         }
     }
     violations
-}
-
-/// A backup is taken of a FAKE member, and nothing checks its contents (*honest-outcome*).
-pub(super) fn unchecked_backup(chance: Seed) -> Vec<String> {
-    let replicas = Replicas::found(chance, |_| {});
-    let file = configure(&replicas.genesis, "n1").file;
-    std::fs::create_dir(file.with_file_name("../member")).expect("a directory");
-    std::fs::write(file.with_file_name("../member/db"), "no key").expect("a file");
-    let text = std::fs::read_to_string(&file).expect("agent.toml");
-    let table = "[adapter.data]\ndirectory = \"../member\"\nstore = \"../store\"\n";
-    std::fs::write(&file, text + table).expect("agent.toml");
-    let config = Config::load(&file).expect("a configuration");
-    let adapters = config.adapters(&Permits::default()).expect("its adapters");
-    let backups = adapters.backups().expect("a store");
-    let backup = real_time().block_on(backups.take(&Progress::default())).expect("a backup");
-    let violation = "honest-outcome: a backup is verified, although nothing has checked it";
-    Vec::from_iter(backup.verified_ms.map(|_| violation.to_owned()))
 }
 
 /// Only a denial confirms a `[[fence]]` program, and a failure is none (*one-writer*).

@@ -20,6 +20,7 @@ mod view_changes;
 mod accepted_loss;
 mod adoption;
 mod automation;
+mod backups;
 mod blocked_plan;
 mod budget_pressure;
 mod by_address;
@@ -209,7 +210,8 @@ pub const ALL: &[Scene] = &[
     scene("slow-device", "a device is told to power off, and still reports on; another always says off", offline::failover::slow_device),
     scene("suspended-host", "a hypervisor's device says off before anybody has switched it", offline::failover::suspended_host),
     scene("demotion", "a former primary returns, and its demotion deletes its data", offline::failover::demotion),
-    scene("unchecked-backup", "a backup is taken without a check of its contents", checks::unchecked_backup),
+    scene("unchecked-backup", "a backup is taken without a check of its contents", backups::unchecked),
+    scene("failed-restore", "a member is emptied, its restore fails, and its backups go on", backups::failed_restore),
     scene("fence-program", "fence programs deny a fence, or fail in several ways", checks::fence_program),
     scene("has-data", "a check that was wrong about a running member finds no data", checks::has_data),
     scene("etcd-disks", "an etcd is killed, wiped, or restored under its cluster id", readers::etcd_disks),

@@ -240,7 +240,7 @@ impl Backups {
 
     /// Deletes this member's expired backups, except the `pinned` ones, and returns their digests.
     /// `pinned` is awaited last, so that its answer is fresh.
-    pub(crate) async fn prune(
+    pub async fn prune(
         &self,
         pinned: impl Future<Output = Result<BTreeSet<Digest>, BackupError>>,
     ) -> Result<Vec<Digest>, BackupError> {
@@ -375,16 +375,16 @@ impl Backups {
 
     /// Holds the member's last backups if the data of `next` has fallen behind them.
     async fn hold_before(&self, next: &Manifest, catalog: &Catalog) -> Result<(), BackupError> {
-        let (own, is_unexplained) =
-            (catalog.of(&self.member), self.deployment().facts().has_fallen);
+        let own = catalog.of(&self.member);
         let last = own.iter().find(|it| it.manifest.known_position().is_some());
-        let is_restart =
-            !is_unexplained && last.is_some_and(|it| fall::is_restart(next, &it.manifest));
-        let record = Fall { position: next.position_max, decision: next.decision, is_restart };
+        // The agent may have seen a fall after the newest decision.
+        let is_explained = !self.deployment().facts().has_fallen
+            && last.is_some_and(|it| fall::is_explained(next, &it.manifest));
+        let record = Fall { position: next.position_max, decision: next.decision, is_explained };
         // The oldest goes first, so that the next attempt completes an interrupted one.
-        for backup in fall::to_hold(&own, next, is_unexplained).iter().rev() {
+        for backup in fall::to_hold(&own, next).iter().rev() {
             self.repository.hold(&backup.digest, &record).await?;
-            if !is_restart {
+            if !is_explained {
                 tracing::warn!(digest = %backup.digest, "backup held: the data fell without a decision");
             }
         }

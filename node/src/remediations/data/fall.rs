@@ -1,9 +1,13 @@
-//! Detects data that has gone backwards between two backups, without a decision that explains it.
+//! Detects data that has gone backwards between two backups.
 //!
 //! The last backups from before such a fall are *held*: each gets a record in the store, which stays
 //! until an operator releases it. A later comparison could miss the fall, because an emptied member
 //! may pass its old position again.
+//!
+//! A decision or a plain restart explains a fall, so that it is not reported. The backups are still
+//! held, because the data may have been lost before the decision, and its action may have failed.
 
+use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 pub(crate) use quorate_attest::reading::data::RUN_HISTORY;
 use serde::{Deserialize, Serialize};
@@ -19,20 +23,25 @@ pub(super) const HELD: usize = 3;
 pub(super) struct Fall {
     pub(super) position: Option<u64>,
     pub(super) decision: u64,
-    /// Whether nothing speaks against a plain restart. The backup is then held only as a precaution.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(super) is_restart: bool,
+    /// Whether a decision or a plain restart explains it. The backup is then held only as a precaution.
+    #[serde(rename = "is_restart", skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_explained: bool,
 }
 
 impl Backup {
-    /// Returns the fall after this backup, unless that looks like a plain restart.
+    /// Returns the fall after this backup, unless it is explained.
     pub(super) fn fall(&self) -> Option<&Fall> {
-        self.held.as_ref().filter(|fall| !fall.is_restart)
+        self.held.as_ref().filter(|fall| !fall.is_explained)
     }
 }
 
+/// Returns whether a decision or a plain restart between the two backups explains a fall.
+pub(super) fn is_explained(later: &Manifest, earlier: &Manifest) -> bool {
+    later.decision > earlier.decision || is_restart(later, earlier)
+}
+
 /// Returns whether `later` only counts anew since a restart, and shows no sign of a loss.
-pub(super) fn is_restart(later: &Manifest, earlier: &Manifest) -> bool {
+fn is_restart(later: &Manifest, earlier: &Manifest) -> bool {
     earlier.history.as_ref().is_some_and(|history| history.starts_with(RUN_HISTORY))
         && (later.position.is_none() || !later.reading().is_related_to(&earlier.reading()))
         && later.position_max.or(later.position) != Some(0)
@@ -48,12 +57,7 @@ pub(super) fn is_behind(later: &Manifest, earlier: &Manifest) -> bool {
 }
 
 /// Returns the backups to hold before `next` is stored. `own` are its member's, newest first.
-/// With `is_unexplained`, the agent has seen a fall after the newest decision.
-pub(super) fn to_hold<'a>(
-    own: &[&'a Backup],
-    next: &Manifest,
-    is_unexplained: bool,
-) -> Vec<&'a Backup> {
+pub(super) fn to_hold<'a>(own: &[&'a Backup], next: &Manifest) -> Vec<&'a Backup> {
     let Some(at) = own.iter().position(|it| it.manifest.known_position().is_some()) else {
         return Vec::new();
     };
@@ -61,8 +65,8 @@ pub(super) fn to_hold<'a>(
     // An emptied member may have no position at all.
     let is_emptied =
         at == 0 && next.known_position().is_none() && next.data_bytes < last.data_bytes / 2;
-    let is_explained = next.decision > last.decision && !is_unexplained;
-    if is_explained || !(is_emptied || is_behind(next, last)) {
+    let is_exempt = mutant::is("decision-releases-backups") && next.decision > last.decision;
+    if is_exempt || !(is_emptied || is_behind(next, last)) {
         return Vec::new();
     }
     let since_last_fall = own[at..].iter().copied().take_while(|it| it.held.is_none());

@@ -47,8 +47,11 @@ impl Retention {
         }
         // Those whose contents nothing has checked must not displace the last verified one.
         kept.extend(intact.iter().find(|it| it.verified_ms.is_some()));
-        // Those from before a restart must not displace those from before a fall.
-        kept.extend(intact.iter().filter(|it| it.held.is_some()).take(HELD));
+        // Those from before an explained fall must not displace the other held ones, nor the largest of
+        // their own kind. Their positions may be of unrelated histories.
+        let precautions = intact.iter().filter(|it| it.held.is_some());
+        kept.extend(precautions.clone().min_by_key(|it| Reverse(it.manifest.data_bytes)));
+        kept.extend(precautions.take(HELD));
         // The next backup is compared with it.
         kept.extend(intact.iter().find(|it| it.manifest.known_position().is_some()));
         // A member that falls again and again must not displace the first fall or the fullest backups.
@@ -119,9 +122,11 @@ mod tests {
         let mut all: Vec<Backup> = [1, 2, 3, 4, 5, 90, 91, 92, 6, 7, 8, 9].map(backup).into();
         all[1..].iter_mut().for_each(|it| it.held = Some(Fall::default()));
         assert_eq!(expired(&all, 1, 0, &[]), [5, 6]);
-        let restart = Fall { is_restart: true, ..Fall::default() };
+        let restart = Fall { is_explained: true, ..Fall::default() };
         all[1..6].iter_mut().for_each(|it| it.held = Some(restart.clone()));
         assert_eq!(expired(&all, 1, 0, &[]), [5, 90]);
+        all[5].manifest.data_bytes = 1;
+        assert_eq!(expired(&all, 1, 0, &[]), [5]);
     }
 
     #[test]
