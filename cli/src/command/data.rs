@@ -50,7 +50,7 @@ Examples:
     Verify(VerifyArgs),
     /// Bring the whole cluster back to a backup or a snapshot, by a vote of its operators
     Restore(Box<declare_dead::restore::Args>),
-    /// Let the backups expire that are held since a member's data fell without a decision
+    /// Let the backups expire that are held since a member's data fell
     #[command(after_help = "\
 Examples:
   quorate data release

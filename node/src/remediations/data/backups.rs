@@ -382,7 +382,7 @@ impl Backups {
             && last.is_some_and(|it| fall::is_explained(next, &it.manifest));
         let record = Fall { position: next.position_max, decision: next.decision, is_explained };
         // The oldest goes first, so that the next attempt completes an interrupted one.
-        for backup in fall::to_hold(&own, next).iter().rev() {
+        for backup in fall::to_hold(&own, next, is_explained).iter().rev() {
             self.repository.hold(&backup.digest, &record).await?;
             if !is_explained {
                 tracing::warn!(digest = %backup.digest, "backup held: the data fell without a decision");

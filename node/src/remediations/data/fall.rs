@@ -57,7 +57,11 @@ pub(super) fn is_behind(later: &Manifest, earlier: &Manifest) -> bool {
 }
 
 /// Returns the backups to hold before `next` is stored. `own` are its member's, newest first.
-pub(super) fn to_hold<'a>(own: &[&'a Backup], next: &Manifest) -> Vec<&'a Backup> {
+pub(super) fn to_hold<'a>(
+    own: &[&'a Backup],
+    next: &Manifest,
+    is_explained: bool,
+) -> Vec<&'a Backup> {
     let Some(at) = own.iter().position(|it| it.manifest.known_position().is_some()) else {
         return Vec::new();
     };
@@ -69,8 +73,12 @@ pub(super) fn to_hold<'a>(own: &[&'a Backup], next: &Manifest) -> Vec<&'a Backup
     if is_exempt || !(is_emptied || is_behind(next, last)) {
         return Vec::new();
     }
-    let since_last_fall = own[at..].iter().copied().take_while(|it| it.held.is_none());
-    since_last_fall.filter(|it| it.is_intact).take(HELD).collect()
+    let since_last_fall = own[at..].iter().copied().take_while(|it| it.fall().is_none());
+    let mut intact = since_last_fall.filter(|it| it.is_intact);
+    // The newest may be held as a precaution, which must not keep this fall from being reported.
+    let newest = intact.next().filter(|it| it.held.is_none() || !is_explained);
+    let older = intact.take_while(|it| newest.is_some() && it.held.is_none());
+    newest.into_iter().chain(older).take(HELD).collect()
 }
 
 /// Returns the held backups of `all` whose member has not been brought back to their position by a
@@ -116,6 +124,16 @@ mod tests {
     fn manifest(history: &str, position: u64, data_bytes: u64) -> Manifest {
         let (history, position) = (Some(history.to_owned()), Some(position));
         Manifest { history, position, data_bytes, ..Manifest::default() }
+    }
+
+    #[test]
+    fn a_precaution_does_not_hide_a_later_fall() {
+        let mut before = Backup::new(quorate_attest::id::Digest::of(b""), manifest("a", 40, 100));
+        before.is_intact = true;
+        before.held = Some(Fall { is_explained: true, ..Fall::default() });
+        let fallen = manifest("a", 1, 100);
+        assert_eq!(to_hold(&[&before], &fallen, false).len(), 1);
+        assert!(to_hold(&[&before], &fallen, true).is_empty());
     }
 
     #[test]

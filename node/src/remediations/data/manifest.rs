@@ -143,7 +143,7 @@ impl Backup {
         Some(self.manifest.deployment.as_deref().unwrap_or_default())
     }
 
-    /// Returns whether it is kept because the data fell afterwards without a decision, or may have.
+    /// Returns whether it is kept because the data fell afterwards, or may have.
     #[must_use]
     pub const fn is_held(&self) -> bool {
         self.held.is_some()
