@@ -38,10 +38,11 @@ eventually holds '.clusters[0].members[2].agentState == "AGENT_STATE_SILENT"' st
 says "$BACKUP n2 .* position 21 .* data restore $BACKUP" page 3 --config "$(config 1)"
 refused 'restore a backup: .quorate data restore' quorate proposal create declare-dead --survivor n1 \
     --dead n2=attest:off --dead n3=attest:off --reason test --dry-run
-# The rule `partition-not-death` refuses it at first.
-eventually says 'the backup is [0-9a-z ]+ old' quorate proposal create declare-dead --survivor n1 --dead n3=attest:off \
+# Until a proposal is open, the agents' reports can be too new or too old for the rule `partition-not-death`.
+exits 0 quorate proposal create declare-dead --survivor n1 --dead n3=attest:off \
     --fenced n2=stop:decided --param "backup=$BACKUP" --reason test --dry-run \
-    --playbook "$SHIPPED/s17-etcd-all-data-lost.toml"
+    --playbook "$SHIPPED/s17-etcd-all-data-lost.toml" || has 'blocked by RULE_REFUSED: rule partition-not-death'
+has 'result [^ ]* ?passed .*the backup is [0-9a-z ]+ old'
 ANSWERS=(--stays-off n3 --confirm=kv --no-wait)
 refused 'your word that these hosts are off: n3' page 4 --confirm=kv
 refused 'choose a newer backup, or give --accept-loss 3' page 4 --accept-loss 2 "${ANSWERS[@]}"
