@@ -56,7 +56,7 @@ etcd_at 1 put after restore
 # A lost host's member stays dead, even on an old disk, until its own rejoin.
 mv old-disk prod/agent-n3/member
 start_agents 3
-refused 'declared dead' start_member 3
+refused 'declared (n3 )?dead' start_member 3
 rm -r prod/agent-n3/member
 eventually propose rejoin member:n3 --playbook "$SHIPPED/s18-etcd-expand.toml"
 says effective decide
