@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::vote::VoteChoice;
 
-use super::bans::Bans;
+use super::restrictions::Restrictions;
 use super::text::{Key, Leaf, Part};
 use super::{Event, Guarantee};
 use crate::history::Act;
@@ -30,7 +30,7 @@ pub(super) struct Authority {
     overridden_late: BTreeSet<String>,
     /// The voters whose rejection of a proposal was acknowledged.
     rejecting: BTreeMap<String, BTreeSet<String>>,
-    bans: Bans,
+    restrictions: Restrictions,
     /// The proposal of the newest decision.
     newest: Part,
     /// The members that may return by the vote on an effective declaration.
@@ -44,10 +44,10 @@ impl Guarantee for Authority {
 
     fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
         if let Event::Leaf(leaf) = event {
-            self.bans.note(leaf);
+            self.restrictions.note(leaf);
         }
         match event {
-            Event::Reapplied(action) => self.bans.check(action),
+            Event::Reapplied(action) => self.restrictions.check(action),
             Event::Leaf(leaf) if leaf.kind() == "charter" => {
                 self.charter = leaf.parts[0].clone();
                 self.returns.clear();

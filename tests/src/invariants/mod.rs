@@ -9,7 +9,6 @@ pub mod text;
 
 mod acknowledged_never_lost;
 mod authority;
-mod bans;
 mod budget;
 mod consent;
 mod dead_stays_dead;
@@ -18,6 +17,7 @@ mod log_append_only;
 mod no_double_execution;
 mod one_survivor;
 mod replay_equal;
+mod restrictions;
 mod sign_once;
 mod single_effect;
 mod token_monotone;
@@ -74,7 +74,7 @@ pub enum Event<'a> {
     Effect(&'a Action),
     /// It takes back what it did under this number: its time is over.
     Undone(&'a Action),
-    /// An agent applies the ban of this number outside the slot.
+    /// An agent applies the ban or halt of this number outside the slot.
     Reapplied(&'a Action),
     /// The guarded system has this many voters outside the charter, none of which works.
     OutsideVoters(usize),

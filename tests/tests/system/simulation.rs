@@ -22,8 +22,8 @@ const HONEST: [u64; 10] =
 /// accepted no earlier void and cosigned nothing (60000); a leader that was briefly an hour ahead kept
 /// an entry that all others refused (1976941947); a removed coordinator kept answering agents
 /// (2164086867); one that had refused a decision never fetched the head that certified it (227041371).
-/// The other four found bugs in the simulator's own checks.
-const KEPT: [u64; 8] = [
+/// The other five found bugs in the simulator's own checks.
+const KEPT: [u64; 9] = [
     50_013,
     60_000,
     1_817_624_466,
@@ -32,6 +32,7 @@ const KEPT: [u64; 8] = [
     2_164_086_867,
     227_041_371,
     57_276_204,
+    4_184_723_554,
 ];
 
 #[test]

@@ -1,4 +1,4 @@
-//! Part of **authority**: outside the slot, an agent applies only a ban that is in force.
+//! Part of **authority**: outside the slot, an agent applies only a ban or a halt that is in force.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,21 +7,23 @@ use super::consent::{party_faults, party_of_member};
 use super::single_effect::ASKED_WITHIN_MS;
 use super::text::{Leaf, Part};
 
-/// The bans and unbans of the log, by proposal.
+/// The bans and halts of the log and the decisions that lift them, by proposal.
 #[derive(Debug, Default)]
-pub(super) struct Bans {
+pub(super) struct Restrictions {
     /// The kind and the target of each.
     decided: BTreeMap<String, (String, String)>,
     /// The bans that a report has put in force.
     effective: BTreeSet<String>,
+    /// The agents that have imposed each halt, by their labels. No other agent may impose it again.
+    halted: BTreeMap<String, BTreeSet<String>>,
     charter: Part,
     /// The agents that have reported harm, by their labels, which are also their members' names.
     harmed: BTreeMap<String, BTreeSet<String>>,
-    /// The log time at which a ban was lifted, or found harmful by enough executors.
+    /// The log time at which one was lifted, or found harmful by enough executors.
     ended: BTreeMap<String, u64>,
 }
 
-impl Bans {
+impl Restrictions {
     pub(super) fn note(&mut self, leaf: &Leaf) {
         if let Some(proposal) = leaf.part("proposal").filter(|_| leaf.kind() == "decision") {
             let what = (proposal.word("kind").to_owned(), proposal.word("target").to_owned());
@@ -35,7 +37,15 @@ impl Bans {
         let Some((kind, target)) = self.decided.get(id) else { return };
         let time = leaf.number("time");
         let is_applied = matches!(report.word("answer"), "applied" | "already-applied");
+        let agent = leaf.word("agent").rsplit('/').next().map(str::to_owned);
         match (kind.as_str(), report.word("effect")) {
+            ("halt", "effective") => self.halted.entry(id.to_owned()).or_default().extend(agent),
+            ("halt", "harmful") => drop(self.ended.insert(id.to_owned(), time)),
+            ("resume", "effective") => {
+                for halt in self.halted.keys() {
+                    self.ended.entry(halt.clone()).or_insert(time);
+                }
+            }
             ("ban-peer", "effective") => drop(self.effective.insert(id.to_owned())),
             ("ban-peer", "ineffective") if is_applied => {
                 self.effective.insert(id.to_owned());
@@ -43,7 +53,7 @@ impl Bans {
             ("ban-peer", "harmful") => {
                 let (charter, agents) =
                     (&self.charter, self.harmed.entry(id.to_owned()).or_default());
-                agents.extend(leaf.word("agent").rsplit('/').next().map(str::to_owned));
+                agents.extend(agent);
                 let parties: BTreeSet<_> =
                     agents.iter().filter_map(|agent| party_of_member(charter, agent)).collect();
                 if !charter.has_parties() || parties.len() > party_faults(charter) {
@@ -63,11 +73,12 @@ impl Bans {
         &self,
         Action { agent, number, proposal, at_ms, .. }: &Action,
     ) -> Result<(), String> {
-        if !self.effective.contains(proposal) {
-            return Err(format!("{agent} applies {number}, which is not a ban in force"));
+        let has_halted = self.halted.get(proposal).is_some_and(|agents| agents.contains(agent));
+        if !self.effective.contains(proposal) && !has_halted {
+            return Err(format!("{agent} applies {number}, which is no ban in force or own halt"));
         }
         if self.ended.get(proposal).is_some_and(|ended| ended + ASKED_WITHIN_MS < *at_ms) {
-            return Err(format!("{agent} applies ban {number}, which was lifted or rolled back"));
+            return Err(format!("{agent} applies {number}, which was lifted or rolled back"));
         }
         if self.harmed.get(proposal).is_some_and(|agents| agents.contains(agent)) {
             return Err(format!("{agent} applies ban {number}, which it has found harmful"));
