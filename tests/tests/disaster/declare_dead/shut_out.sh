@@ -31,9 +31,13 @@ refused 'delete [^ ]*member/proxy' quorate gate --config "$(config 3)"
 start_agents 3
 
 # n2 starts before its agent, so only the other agents' probes can see it.
+# etcd greets its old peers before it drops them, and ends if n1 answers in time that it was removed.
+kill -STOP "$(pid_of 1)"
 bare 2 --force-new-cluster > second.log 2>&1 &
 PIDS["second"]=$!
-for key in a b c d e; do eventually etcd_at 2 put "$key" lost; done
+eventually etcd_at 2 put a lost
+kill -CONT "$(pid_of 1)"
+for key in b c d e; do eventually etcd_at 2 put "$key" lost; done
 eventually verdict_is NOT_SERVING two-writers
 kill "${PIDS["second"]}"
 wait "${PIDS["second"]}" || true

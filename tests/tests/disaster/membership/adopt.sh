@@ -16,7 +16,10 @@ set_keys cluster.kv.members n3=
 set_keys host.spare address=127.0.0.1 "coordinator=$((PORT + 12))"
 ask_to_join spare spare
 quorate apply "$TOML" --out next.charter "--confirm=$NETWORK"
-if grep -E 'n3|host-3' next.charter; then false; fi
+# Keys and signatures are in base64, which may hold "n3" by chance.
+of_n3='[ ,]n3([ ,]|$)|/agent/n3|host-3'
+says 'host-3 n3' grep -E "$of_n3" same.charter
+exits 1 grep -E "$of_n3" next.charter
 cp first.toml "$TOML"
 
 follow run-a-consortium 'Adopt parties in an existing deployment' 's/^systemctl.*/reload/' \

@@ -22,7 +22,9 @@ eventually refused 'DECLARED_DEAD.*keep its data' start_member_of host2
 eventually says 'n2 can be the survivor instead of n1.*agent hold' quorate status
 quorate status > status.out
 [ "$(grep recommended status.out | awk '{ print $1 }')" = n2 ]
-[ "$(grep -Eic 'rejoin|empty' status.out)" = 0 ]
+says 'Keep every data directory as it is' cat status.out
+# Only the cure of n1's damage may name a rejoin, and only for later.
+[ "$(sed 's/keep its data, and rejoin it while the others serve//' status.out | grep -Eic 'rejoin|empty')" = 0 ]
 
 quorate agent hold --config host1/agent/agent.toml --reason 'it does not start' --wait
 eventually says '--survivor n2 --dead n1=stop' advised
