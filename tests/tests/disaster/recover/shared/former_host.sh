@@ -9,7 +9,14 @@ set_keys host.n3 "coordinator=$((PORT + 10))" "agent_port=$((PORT + 14))"
 set_keys cluster.kv.members "n3=$(at 26)"
 ask_to_join n3 host4
 eventually quorate charter show --next
+
+# `doctor` warns until an older agent has reported the new host.
+kill -STOP "${PIDS[host1/agent]}" "${PIDS[host2/agent]}"
 apply_file > approve.out 2>&1
+refused 'has reported that they joined: kv/n3' quorate doctor
+kill -CONT "${PIDS[host1/agent]}" "${PIDS[host2/agent]}"
+eventually everyone_is_known
+
 key=$(grep -oE -m 1 'retired-[0-9a-f]{8}=attest:off' approve.out | cut -c 9-16)
 take_grant n3 host4
 sed -i '1i automation = "off"' host4/agent/agent.toml

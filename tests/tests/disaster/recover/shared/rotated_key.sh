@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The plan carries the reports of the older agents that the survivor has a new key.
+# The plan carries the reports of the older agents that the survivor has rejoined.
 
 found "$SHORT"
 replace_disk 2
 
-# `doctor` warns while no older agent knows the new key.
+# A rotation is no join, so `doctor` does not warn although no older agent knows the new key.
 stop host1/agent host3/agent
 quorate key generate --name "$NETWORK/agent/n2" --out host2/agent/new.pem
 quorate key rotate agent/n2 --new host2/agent/new.pem.vkey "${KEYS[@]}"
@@ -14,7 +14,7 @@ quorate charter show --note > pinned.leaf
 mv pinned.leaf host2/agent/charter.leaf
 stop host2/agent
 start host2/agent/agent.toml
-refused 'has reported that they joined: kv/n2' quorate doctor
+everyone_is_known
 for n in 1 3; do start "host$n/agent/agent.toml"; done
 for n in 1 2 3; do eventually start_member_of "host$n"; done
 eventually everyone_is_known
