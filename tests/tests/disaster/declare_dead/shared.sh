@@ -22,7 +22,9 @@ until [ "$STAGE" = "done" ]; do
         etcd_at 1 put after 'value of after'
         echo after >> acknowledged
     fi
-    take_steps
+    # Both operators' runs end by asking for new hosts, and one operator goes on. If that is ben, the
+    # amendment's second signer proposes the rejoins, and must not ask ben to start another run.
+    if [ "$STAGE" != new-hosts ] || jq -e 'any(.next[]; .name == "ben")' report; then take_steps; fi
     next_report
 done
 await_runs ana ben new-n2 new-n3
