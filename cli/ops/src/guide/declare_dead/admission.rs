@@ -6,7 +6,7 @@
 //!   cannot start.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::signed::Signed;
 use quorate_proto::names::last;
 use quorate_proto::pb::v1::ProposalState;
@@ -88,8 +88,11 @@ impl Guide<'_> {
         let charter = &in_force.statement;
         if self.memory.growth.covered.as_ref().is_some_and(|(own, _)| own == charter) {
             let signers = in_force.lines.iter().filter_map(|it| charter.full_operator_of_line(it));
-            let (first, keys) = (signers.map(|key| key.name()).min(), self.keys()?);
-            let other = first.filter(|first| keys.iter().all(|(_, own)| own != *first));
+            let (signers, keys) = (Vec::from_iter(signers.map(|key| key.name())), self.keys()?);
+            let is_other = |name: &&KeyName| keys.iter().all(|(_, own)| own != *name);
+            // The signer who came first waits as well, and may not be the proposer.
+            self.memory.growth.has_second |= signers.iter().any(is_other);
+            let other = signers.into_iter().min().filter(is_other);
             self.memory.growth.proposer = other.map(|name| last(name.as_str()).to_owned());
         }
         Ok(())

@@ -36,7 +36,7 @@ pub(super) struct Progress {
     pub(super) covered: Option<(Charter, Vec<String>)>,
     /// The other signer of that charter who proposes the rejoins.
     pub(super) proposer: Option<String>,
-    /// Whether this run passed an amendment on to an operator, whose run then waits to vote.
+    /// Whether another operator signs this run's amendment, whose run then waits to vote.
     pub(super) has_second: bool,
     /// Whether new hosts were starting during this run.
     pub(super) has_newcomers: bool,
