@@ -30,5 +30,6 @@ eventually stands 'device n2' contradicted
 echo "the inherited devices were tested within $((SECONDS - began)) s"
 [ $((SECONDS - began)) -lt 30 ]
 eventually stands 'fence-probe n3' contradicted
-stands 'fence-probe n2' inherited
+# A failure contradicts nothing, so the program keeps the standing that the upgrade gave it.
+stands 'fence-probe n2' confirmed
 echo passed
