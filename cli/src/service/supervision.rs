@@ -4,6 +4,7 @@
 //! not finish booting, and a lost quorum would make systemd kill the survivors.
 
 use std::path::Path;
+use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 use quorate_attest::terminal;
@@ -12,6 +13,9 @@ use sd_notify::NotifyState;
 
 /// The longest time between two checks, and so the greatest age of the status line.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// What the status line blames if a step of [`report`] hangs.
+const TASKS: &str = "its tasks do";
+const DISK: &str = "its disk does";
 
 /// Reports readiness, then runs `check` and a write to `data_dir` periodically.
 ///
@@ -26,14 +30,16 @@ where
     }
     let every = sd_notify::watchdog_enabled().map_or(CHECK_EVERY, |it| CHECK_EVERY.min(it / 4));
     notify_systemd(&[NotifyState::Ready]);
+    // The step of the tasks includes the pause between two checks.
+    let steps = watch_steps(TASKS, 2 * every, announce_stall);
     loop {
         let directory = data_dir.to_owned();
         // As a task, so that it also needs a free worker thread.
-        let checked = unless_hung("its tasks do", every, tokio::spawn(check())).await;
-        let write = blocking::run(move || file::check_writable(&directory));
-        if let (Ok(status), Ok(written)) =
-            (checked, unless_hung("its disk does", every, write).await)
-        {
+        let checked = tokio::spawn(check()).await;
+        let _unwatched = steps.send(DISK);
+        let written = blocking::run(move || file::check_writable(&directory)).await;
+        let _unwatched = steps.send(TASKS);
+        if let (Ok(status), Ok(written)) = (checked, written) {
             let status = match written {
                 Ok(()) => status,
                 Err(why) => format!("cannot write {}: {why}; {status}", data_dir.display()),
@@ -58,21 +64,58 @@ pub(super) fn stopping() {
     notify_systemd(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// Awaits `work`, and says what hangs if it takes longer than `limit`.
-async fn unless_hung<T>(what: &str, limit: Duration, work: impl Future<Output = T>) -> T {
-    let mut work = std::pin::pin!(work);
-    if let Ok(done) = tokio::time::timeout(limit, &mut work).await {
-        return done;
+/// Calls `stalled` once with each step that lasts longer than `limit`, until the sender of the next
+/// steps is dropped. It has its own thread, because the runtime's timers stop while all workers are
+/// blocked, and a host with one core has only one worker.
+fn watch_steps(
+    first: &'static str,
+    limit: Duration,
+    stalled: impl Fn(&str) + Send + 'static,
+) -> Sender<&'static str> {
+    let (steps, begun) = mpsc::channel();
+    let watch = move || {
+        let mut step = Ok(first);
+        while let Ok(what) = step {
+            step = begun.recv_timeout(limit).or_else(|why| {
+                if why == RecvTimeoutError::Timeout {
+                    stalled(what);
+                }
+                begun.recv()
+            });
+        }
+    };
+    if let Err(error) = std::thread::Builder::new().name("stalls".to_owned()).spawn(watch) {
+        tracing::warn!(%error, "the status line will not name a stall; the watchdog still works");
     }
+    steps
+}
+
+fn announce_stall(what: &str) {
     let status = format!("stalled: {what} not respond, so the watchdog is not fed");
-    tracing::warn!("{status}");
     notify_systemd(&[NotifyState::Status(&status)]);
-    work.await
+    tracing::warn!("{status}");
 }
 
 /// Sends `states` to systemd, if it listens.
 pub(crate) fn notify_systemd(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "cannot notify systemd; check NOTIFY_SOCKET");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_hung_step_is_named_once_without_a_runtime() {
+        let (named, names) = mpsc::channel();
+        let name = move |what: &str| named.send(what.to_owned()).unwrap();
+        let steps = watch_steps(TASKS, Duration::from_millis(10), name);
+        assert_eq!(names.recv().unwrap(), TASKS);
+        steps.send(DISK).unwrap();
+        assert_eq!(names.recv().unwrap(), DISK);
+        drop(steps);
+        assert!(names.recv().is_err(), "the thread ends, and names nothing twice");
     }
 }

@@ -12,6 +12,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::number::DecisionNumber;
 use quorate_member::followed::Followed;
 use quorate_member::primitive::starts::{KeptList, StartStep, Starts};
+use quorate_platform::blocking;
 use quorate_platform::wait::Wait;
 use tokio::time::Instant;
 
@@ -77,7 +78,7 @@ impl Relisting {
         async move {
             let ((_, living), newest) = seen.ok_or("this agent has no verified log yet")?;
             update(&adapters, &living.into_keys().collect(), &data_dir).await?;
-            newest.write(&data_dir)
+            blocking::in_place(|| newest.write(&data_dir))
         }
     }
 
@@ -113,7 +114,7 @@ async fn update(
             "this host is only watched; arm it, or write the list that `doctor` prints".into()
         );
     }
-    Followed::Updating.write(data_dir)?;
+    blocking::in_place(|| Followed::Updating.write(data_dir))?;
     starts.perform(StartStep::Relist(living)).await?;
     if let Some(limit) = list.restart_within {
         let service = adapters.remains.service().ok_or("this agent does not manage its member")?;

@@ -6,6 +6,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::Origin;
 use quorate_attest::merkle::{Hash, Head, verify_inclusion};
 use quorate_attest::number::{Incarnation, LeafIndex};
+use quorate_platform::blocking;
 use quorate_proto::pb::v1 as pb;
 use tokio::sync::watch;
 
@@ -49,7 +50,7 @@ impl Recorder {
             has_fallen: readings.and_then(|it| it.own()).is_some_and(|it| it.highest.is_some()),
         };
         if new != old
-            && let Err(why) = deployment.record(&new)
+            && let Err(why) = blocking::in_place(|| deployment.record(&new))
         {
             // The backup that needs it reports the failure.
             tracing::debug!(%why, "the log's facts for backups are not recorded");
