@@ -74,11 +74,10 @@ pub(super) fn to_hold<'a>(
         return Vec::new();
     }
     let since_last_fall = own[at..].iter().copied().take_while(|it| it.fall().is_none());
-    let mut intact = since_last_fall.filter(|it| it.is_intact);
-    // The newest may be held as a precaution, which must not keep this fall from being reported.
-    let newest = intact.next().filter(|it| it.held.is_none() || !is_explained);
-    let older = intact.take_while(|it| newest.is_some() && it.held.is_none());
-    newest.into_iter().chain(older).take(HELD).collect()
+    // A precaution must not keep this fall from being reported, unless its data was gone before.
+    let is_affected =
+        |it: &&Backup| it.held.is_none() || !(is_explained || is_behind(last, &it.manifest));
+    since_last_fall.filter(|it| it.is_intact).take_while(is_affected).take(HELD).collect()
 }
 
 /// Returns the held backups of `all` whose member has not been brought back to their position by a
@@ -126,14 +125,27 @@ mod tests {
         Manifest { history, position, data_bytes, ..Manifest::default() }
     }
 
+    fn backup(position: u64) -> Backup {
+        Backup::new(quorate_attest::id::Digest::of(b""), manifest("a", position, 100))
+    }
+
+    fn precaution(position: u64) -> Backup {
+        let held = Some(Fall { is_explained: true, ..Fall::default() });
+        Backup { is_intact: true, held, ..backup(position) }
+    }
+
     #[test]
     fn a_precaution_does_not_hide_a_later_fall() {
-        let mut before = Backup::new(quorate_attest::id::Digest::of(b""), manifest("a", 40, 100));
-        before.is_intact = true;
-        before.held = Some(Fall { is_explained: true, ..Fall::default() });
+        let before = [40, 30, 20].map(precaution);
         let fallen = manifest("a", 1, 100);
-        assert_eq!(to_hold(&[&before], &fallen, false).len(), 1);
-        assert!(to_hold(&[&before], &fallen, true).is_empty());
+        assert_eq!(to_hold(&before.each_ref(), &fallen, false).len(), HELD);
+        assert!(to_hold(&before.each_ref(), &fallen, true).is_empty());
+    }
+
+    #[test]
+    fn data_that_a_decision_discarded_is_not_offered_for_a_later_fall() {
+        let (unchecked, discarded) = (backup(10), precaution(1000));
+        assert!(to_hold(&[&unchecked, &discarded], &manifest("a", 5, 100), false).is_empty());
     }
 
     #[test]
