@@ -13,9 +13,8 @@ use sd_notify::NotifyState;
 
 /// The longest time between two checks, and so the greatest age of the status line.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
-/// What the status line blames if a step of [`report`] hangs.
-const TASKS: &str = "its tasks do";
-const DISK: &str = "its disk does";
+/// It names both causes, because tasks also wait for the disk.
+const STALLED: &str = "stalled: its tasks or its disk do not respond, so the watchdog is not fed";
 
 /// Reports readiness, then runs `check` and a write to `data_dir` periodically.
 ///
@@ -30,15 +29,16 @@ where
     }
     let every = sd_notify::watchdog_enabled().map_or(CHECK_EVERY, |it| CHECK_EVERY.min(it / 4));
     notify_systemd(&[NotifyState::Ready]);
-    // The step of the tasks includes the pause between two checks.
-    let steps = watch_steps(TASKS, 2 * every, announce_stall);
+    let beats = watch_beats(2 * every, || {
+        notify_systemd(&[NotifyState::Status(STALLED)]);
+        tracing::warn!("{STALLED}");
+    });
     loop {
         let directory = data_dir.to_owned();
         // As a task, so that it also needs a free worker thread.
         let checked = tokio::spawn(check()).await;
-        let _unwatched = steps.send(DISK);
         let written = blocking::run(move || file::check_writable(&directory)).await;
-        let _unwatched = steps.send(TASKS);
+        let _unwatched = beats.send(());
         if let (Ok(status), Ok(written)) = (checked, written) {
             let status = match written {
                 Ok(()) => status,
@@ -64,36 +64,27 @@ pub(super) fn stopping() {
     notify_systemd(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
-/// Calls `stalled` once with each step that lasts longer than `limit`, until the sender of the next
-/// steps is dropped. It has its own thread, because the runtime's timers stop while all workers are
-/// blocked, and a host with one core has only one worker.
-fn watch_steps(
-    first: &'static str,
-    limit: Duration,
-    stalled: impl Fn(&str) + Send + 'static,
-) -> Sender<&'static str> {
-    let (steps, begun) = mpsc::channel();
+/// Calls `stalled` once whenever no beat comes within `limit`, until their sender is dropped.
+///
+/// It has its own thread, because the runtime's timers stop while all workers are blocked, and a
+/// host with one core has only one worker.
+fn watch_beats(limit: Duration, stalled: impl Fn() + Send + 'static) -> Sender<()> {
+    let (beats, heard) = mpsc::channel();
     let watch = move || {
-        let mut step = Ok(first);
-        while let Ok(what) = step {
-            step = begun.recv_timeout(limit).or_else(|why| {
+        let mut beat = Ok(());
+        while beat.is_ok() {
+            beat = heard.recv_timeout(limit).or_else(|why| {
                 if why == RecvTimeoutError::Timeout {
-                    stalled(what);
+                    stalled();
                 }
-                begun.recv()
+                heard.recv()
             });
         }
     };
     if let Err(error) = std::thread::Builder::new().name("stalls".to_owned()).spawn(watch) {
         tracing::warn!(%error, "the status line will not name a stall; the watchdog still works");
     }
-    steps
-}
-
-fn announce_stall(what: &str) {
-    let status = format!("stalled: {what} not respond, so the watchdog is not fed");
-    notify_systemd(&[NotifyState::Status(&status)]);
-    tracing::warn!("{status}");
+    beats
 }
 
 /// Sends `states` to systemd, if it listens.
@@ -108,14 +99,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_hung_step_is_named_once_without_a_runtime() {
-        let (named, names) = mpsc::channel();
-        let name = move |what: &str| named.send(what.to_owned()).unwrap();
-        let steps = watch_steps(TASKS, Duration::from_millis(10), name);
-        assert_eq!(names.recv().unwrap(), TASKS);
-        steps.send(DISK).unwrap();
-        assert_eq!(names.recv().unwrap(), DISK);
-        drop(steps);
-        assert!(names.recv().is_err(), "the thread ends, and names nothing twice");
+    fn each_stall_is_named_once_without_a_runtime() {
+        let (named, stalls) = mpsc::channel();
+        let beats = watch_beats(Duration::from_millis(10), move || named.send(()).unwrap());
+        stalls.recv().unwrap();
+        beats.send(()).unwrap();
+        stalls.recv().unwrap();
+        drop(beats);
+        assert!(stalls.recv().is_err(), "the thread ends, and names nothing twice");
     }
 }
