@@ -66,7 +66,7 @@ impl ClusterState {
 
     /// Returns whether a declaration needs a report from an agent that has fallen silent: that of its
     /// survivor, or of a member that it lists as fenced. If that host is lost, only another text helps.
-    pub(super) fn is_stranded(&self, proposal: &Proposal) -> bool {
+    pub fn is_stranded(&self, proposal: &Proposal) -> bool {
         let lacks_agent = proposal.params.iter().any(|param| {
             let member = param.values.first().and_then(|name| self.member(name));
             member.filter(|member| member.is_silent()).is_some_and(|member| {

@@ -28,7 +28,7 @@ use crate::view::{WithLosses, draw_losses, short};
 
 /// The interval at which a decision is polled.
 const LOOK: Duration = Duration::from_millis(300);
-/// The time allowed for reading why observers abstain.
+/// The time allowed for reading a proposal's obstacles, or why observers abstain.
 const ASK_MAX: Duration = Duration::from_secs(2);
 /// The time to wait for the cause of a failure, which the agent sends apart from its report.
 const CAUSE_MAX: Duration = Duration::from_secs(3);
@@ -148,8 +148,18 @@ async fn until_ended(session: &Session, id: &str, env: &Env) -> Result<Proposal,
                 }
                 Ok(event) => break event?.event,
                 Err(_) => {
-                    let Some(proposal) = &newest else { continue };
-                    // The watch reports coordinators that do not answer.
+                    let Some(proposal) = &mut newest else { continue };
+                    // Obstacles come and go without an event. The watch reports the proposal's end,
+                    // and coordinators that do not answer.
+                    if proposal.state() == ProposalState::Approved
+                        && let Ok(Ok((_, current))) =
+                            Box::pin(tokio::time::timeout(ASK_MAX, fetch(session, id))).await
+                    {
+                        if !is_undecided(&current) {
+                            continue;
+                        }
+                        proposal.waiting_for = current.waiting_for;
+                    }
                     let asked = tokio::time::timeout(ASK_MAX, abstentions(proposal, session));
                     if let Ok(Ok(lines)) = Box::pin(asked).await {
                         abstaining = lines;

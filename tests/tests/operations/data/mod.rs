@@ -71,6 +71,12 @@ fn a_restore_that_fails_after_its_decision_leaves_the_old_data_and_can_be_repeat
 }
 
 #[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn a_restore_that_waits_for_a_lost_host_says_so_and_is_replaced() {
+    run("etcd_restore_stranded", "");
+}
+
+#[test]
 #[ignore = "a minute; needs etcd and etcdctl"]
 fn a_watched_etcd_cluster_that_its_owner_has_restored_is_reported_as_restored() {
     run("etcd_watched_restore", "");

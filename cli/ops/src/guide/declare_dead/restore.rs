@@ -156,7 +156,7 @@ impl Guide<'_> {
         let answers = &state.answers;
         self.memory.undecided = answers.proposals.iter().map(|it| it.id.clone()).collect();
         let restores = answers.running.iter().chain(&answers.proposals);
-        let restores = restores.filter(|it| backup_of(it).is_some());
+        let restores = restores.filter(|it| backup_of(it).is_some() && !state.is_stranded(it));
         let first =
             restores.reduce(|first, it| if takes_precedence(it, first) { it } else { first });
         let target = format!("cluster:{}", self.cluster);

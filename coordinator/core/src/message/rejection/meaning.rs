@@ -308,6 +308,13 @@ impl RuleRefused {
                     "replace the program of {agent} with this release, and restart it"
                 ))
             }
+            "partition-not-death" if self.fact("missing").is_some() => {
+                let who = self.fact("who").unwrap_or("the member");
+                Remedy::Advice(format!(
+                    "start the agent of {who}; if that host is lost, run `quorate declare-dead` or \
+                     `quorate data restore` again, which then proposes to go on without it"
+                ))
+            }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
                 let propose = |kind| {

@@ -1,0 +1,28 @@
+# shellcheck shell=bash
+# The host of n2 is lost while a restore, which its agent should stop it for, gets its votes.
+
+restore() { quorate data restore snapshot.db --member n1 --confirm=kv "$@"; }
+
+init_etcd
+start_etcd
+etcd_at 1 put before value
+etcd_at 1 snapshot save snapshot.db
+etcd_at 1 put later value
+eventually says 'needs 1 more vote' restore --no-wait
+stop prod/agent-n2
+restore --context ben > waiting 2>&1 &
+waiting=$!
+eventually grep 'start the agent of n2; if that host is lost, run' waiting
+eventually holds '.clusters[0].members[1].agentState == "AGENT_STATE_SILENT"' status
+pkill -P "$waiting"
+
+eventually says 'needs 1 more vote' restore --no-wait --stays-off n2
+says 'serves. Still declared dead: n2' restore --no-wait --stays-off n2 --key=prod/operators/{ben,chen}/key.pem
+for n in 1 3; do
+    eventually says value etcd_at "$n" get before
+    [ -z "$(etcd_at "$n" get later)" ]
+done
+# The first proposal must not restore the snapshot once more.
+eventually holds '.proposals | length == 0' proposal list
+holds '[.decisions[] | select(.kind == "declare-dead")] | length == 1' decision list
+echo passed
