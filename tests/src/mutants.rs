@@ -324,6 +324,8 @@ pub const ALL: &[Mutant] = &[
         "a survivor cannot be named again after it has lost a member that rejoined"),
     mutant("declaration-outlives-readmission", "one-writer", "second-choice",
         "a declaration is decided on attestations from before a member rejoined"),
+    mutant("declaration-outlives-its-successor", "one-writer", "stranded",
+        "a declaration that waited for a lost host is decided after another survivor has taken writes"),
     mutant("second-choice-hides-loss", "dead-stays-dead", "second-choice",
         "a tombstoned member survives although the voted text accepts no unknown loss"),
     mutant("second-choice-starts-normally", "one-writer", "second-choice",

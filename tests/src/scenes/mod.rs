@@ -248,6 +248,7 @@ pub const ALL: &[Scene] = &[
     scene("settlements", "a backup lacks a lift, a readmission or a journal", settlements::play),
     scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
     scene("same-survivor", "a survivor loses the member that rejoined it", second_choice::same_survivor),
+    scene("stranded", "a declaration waits for a lost host, which boots after another has replaced it", second_choice::stranded),
     scene("first-start", "a cluster is founded at the second attempt, and once more", starts::first),
     scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
     scene("start-holds", "an agent decides whether to hold, release or start its member for a start", start_holds::play),

@@ -48,6 +48,29 @@ pub(super) fn same_survivor(chance: Seed) -> Vec<String> {
     broken
 }
 
+/// Plays a declaration whose survivor is lost during the vote, and boots after another has taken its place.
+pub(super) fn stranded(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |_| {});
+    replicas.live(Span::from_secs(10));
+    only(&mut replicas, &["n2"]);
+    let mut broken = Vec::new();
+    if declare_with(&mut replicas, "n1", &MEMBERS, LOSS).is_some() {
+        broken.push("floor: a declaration is decided without its survivor's agent".to_owned());
+    }
+    let second = declare(&mut replicas, "n2", &[]);
+    let effective = (Answer::Applied, Effect::Effective);
+    if second.and_then(|it| finish(&mut replicas, "n2", &it, effective)).is_none() {
+        broken.push("progress: the second declaration is not decided".to_owned());
+    }
+    let decided = replicas.decisions.len();
+    only(&mut replicas, &["n1", "n2"]);
+    if replicas.decisions.len() > decided {
+        broken.push("one-writer: n1 replaces n2 by a vote from before n2 took writes".to_owned());
+    }
+    broken.extend(replicas.into_violations());
+    broken
+}
+
 fn survivors(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     only(replicas, &["n1"]);
     let first = declare(replicas, "n1", &[])?;
@@ -63,9 +86,12 @@ fn survivors(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
         broken.push("progress: the gate of the second survivor stays closed".to_owned());
     }
 
-    // The proposal without the loss is still open, and n3 is never seen up here.
+    // This one waits for the host of n4, which boots after the rejoin. n3 is never seen up here.
+    if declare_with(replicas, "n4", &["n2"], LOSS).is_some() {
+        broken.push("floor: a declaration is decided without its survivor's agent".to_owned());
+    }
     rejoin(replicas)?;
-    replicas.live(Span::from_secs(10));
+    only(replicas, &["n2", "n4"]);
     if replicas.decisions.last()?.1.proposal.kind != Kind::Readmit {
         broken.push("one-writer: n3 is declared dead on word from before it rejoined".to_owned());
     }
@@ -104,9 +130,23 @@ fn disk(member: &str) -> Digest {
 }
 
 fn declare(replicas: &mut Replicas, survivor: &str, more: &[&str]) -> Option<Decision> {
+    declare_with(replicas, survivor, &[], more)
+}
+
+/// Proposes a declaration after which the agents of the `stopped` members stop them. The others are dead.
+fn declare_with(
+    replicas: &mut Replicas,
+    survivor: &str,
+    stopped: &[&str],
+    more: &[&str],
+) -> Option<Decision> {
     let mut params = vec![format!("survivor {survivor}")];
     for member in MEMBERS.iter().filter(|member| **member != survivor) {
-        params.push(format!("dead {member} attest:power-off"));
+        params.push(if stopped.contains(member) {
+            format!("fenced {member} stop:decided")
+        } else {
+            format!("dead {member} attest:power-off")
+        });
         // The first disk of n3 stays dead after its readmission, so only the second is named.
         let is_named = *member != "n3" || survivor == "n4";
         let identity = if is_named { disk(member).to_string() } else { "-".to_owned() };

@@ -152,6 +152,9 @@ impl Step<'_> {
         let cluster = proposal.cluster.clone();
         let returns = readmitted(ledger.charter(), proposal).filter(|_| ledger.charter().is_v3());
         let is_start = ledger.is_start(proposal);
+        let replaces_others = ledger.charter().is_v5()
+            && Declaration::declares(proposal)
+            && !mutant::is("declaration-outlives-its-successor");
         let twins = self.twins_of(ledger.charter(), open);
         let obsolete = self.obsolete_runs(open);
         let index = self.append(&leaf)?;
@@ -175,6 +178,11 @@ impl Step<'_> {
             let is_overtaken =
                 |it: &Proposal| Declaration::declares(it) || it.kind == Kind::Restart;
             self.end_open(&cluster, is_overtaken, &format!("decision {number} starts the cluster"));
+        }
+        if replaces_others {
+            // One that waits for a lost host would give up this survivor's writes when that host boots.
+            let why = format!("decision {number} has chosen the survivor");
+            self.end_open(&cluster, Declaration::declares, &why);
         }
         self.after_decision(&cluster);
         Ok(index)
