@@ -12,17 +12,18 @@ eventually says 'needs 1 more vote' restore --no-wait
 stop prod/agent-n2
 restore --context ben > waiting 2>&1 &
 waiting=$!
-eventually grep 'start the agent of n2; if that host is lost, run' waiting
+eventually grep 'start the agent of n2; if that host is lost' waiting
 eventually holds '.clusters[0].members[1].agentState == "AGENT_STATE_SILENT"' status
 pkill -P "$waiting"
 
-eventually says 'needs 1 more vote' restore --no-wait --stays-off n2
+# Without an argument, the command keeps the proposed data.
+eventually says 'this replaces it.*needs 1 more vote' quorate data restore --confirm=kv --no-wait --stays-off n2
 says 'serves. Still declared dead: n2' restore --no-wait --stays-off n2 --key=prod/operators/{ben,chen}/key.pem
 for n in 1 3; do
     eventually says value etcd_at "$n" get before
     [ -z "$(etcd_at "$n" get later)" ]
 done
 # The first proposal must not restore the snapshot once more.
-eventually holds '.proposals | length == 0' proposal list
+says 'decision 1 has chosen the survivor' quorate log show
 holds '[.decisions[] | select(.kind == "declare-dead")] | length == 1' decision list
 echo passed

@@ -144,6 +144,11 @@ fn other_data(proposal: &Proposal, backup: &str) -> Failure {
     .help(format!("to restore yours instead, run `{veto}`, and repeat this command"))
 }
 
+/// Returns the one of several restores on which all operators vote.
+fn foremost(restores: Vec<&Proposal>) -> Option<&Proposal> {
+    restores.into_iter().reduce(|first, it| if takes_precedence(it, first) { it } else { first })
+}
+
 impl Guide<'_> {
     /// Takes one turn of a restore.
     pub(super) async fn restore_turn(&mut self, restore: &Restore) -> Result<Turn, Failure> {
@@ -156,17 +161,21 @@ impl Guide<'_> {
         let answers = &state.answers;
         self.memory.undecided = answers.proposals.iter().map(|it| it.id.clone()).collect();
         let restores = answers.running.iter().chain(&answers.proposals);
-        let restores = restores.filter(|it| backup_of(it).is_some() && !state.is_stranded(it));
-        let first =
-            restores.reduce(|first, it| if takes_precedence(it, first) { it } else { first });
+        let restores = restores.filter(|it| backup_of(it).is_some());
+        // One that waits for a silent agent is replaced, but only by a run that begins afterwards.
+        let (stranded, pursued): (Vec<_>, Vec<_>) = restores.partition(|it| state.is_stranded(it));
+        let is_new_run = self.memory.awaited.is_empty() && self.memory.targets.is_empty();
+        let stranded = foremost(stranded);
+        let first = foremost(pursued).or(stranded.filter(|_| !is_new_run));
         let target = format!("cluster:{}", self.cluster);
         let Some(first) = first else {
-            if self.memory.awaited.is_empty() && self.memory.targets.is_empty() {
+            if is_new_run {
                 if let Some(id) = Box::pin(self.done_already(restore, &state, &agenda)).await? {
                     self.memory.awaited.insert(target.clone(), id);
                     return Box::pin(self.follow(target)).await;
                 }
-                return Box::pin(self.propose_restore(restore, &charter, &state, &agenda)).await;
+                let proposing = self.propose_restore(restore, stranded, &charter, &state, &agenda);
+                return Box::pin(proposing).await;
             }
             // The proposal of this run has ended before this run could look at it.
             if self.memory.awaited.is_empty() {
@@ -234,10 +243,11 @@ impl Guide<'_> {
         Ok(Some(last.proposal_id.clone()))
     }
 
-    /// Chooses the data and the survivor, shows the screen, and proposes.
+    /// Chooses the data and the survivor, shows the screen, and proposes, perhaps in place of `stranded`.
     async fn propose_restore(
         &mut self,
         restore: &Restore,
+        stranded: Option<&Proposal>,
         charter: &Charter,
         state: &ClusterState,
         agenda: &Agenda,
@@ -256,7 +266,15 @@ impl Guide<'_> {
         }
         // A missing key must show before a snapshot is sent.
         self.keys()?;
-        let (survivor, digest) = Box::pin(self.choose(restore, state)).await?;
+        if let Some(Proposal { id, .. }) = stranded {
+            self.console.explain(&format!(
+                "Proposal {} waits for an agent that has fallen silent. If that host is only \
+                 restarting, wait for it and repeat this command. Otherwise this replaces it.",
+                short(id)
+            ));
+        }
+        let proposed = stranded.and_then(backup_of);
+        let (survivor, digest) = Box::pin(self.choose(restore, proposed, state)).await?;
         let declare = state.going_on_from(survivor);
         if let Some(snapshot) = &restore.snapshot {
             Box::pin(snapshot.send(&survivor.status, self.args.limit, self.session, self.console))
@@ -274,10 +292,11 @@ impl Guide<'_> {
         Box::pin(self.open_declaration(intent, saved, charter, agenda)).await
     }
 
-    /// Returns the member that starts first, and the digest of its new data.
+    /// Returns the member that starts first, and the digest of its new data, by default the `proposed` one.
     async fn choose<'s>(
         &self,
         restore: &Restore,
+        proposed: Option<&str>,
         state: &'s ClusterState,
     ) -> Result<(&'s Member, String), Failure> {
         let listed = self.session.client.cluster_readings().await?;
@@ -294,7 +313,7 @@ impl Guide<'_> {
         let newest = able.iter().filter_map(|it| offered(it));
         let newest =
             newest.max_by_key(|it| it.restorable_taken.map(|time| (time.seconds, time.nanos)));
-        let digest = restore.digest.map(|it| it.to_string());
+        let digest = restore.digest.map(|it| it.to_string()).or(proposed.map(str::to_owned));
         let digest = digest.or_else(|| newest.map(|it| it.restorable.clone()));
         let survivor = able.into_iter().min_by_key(|it| {
             // Each host may have a store of its own.

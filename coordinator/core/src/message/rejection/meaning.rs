@@ -308,11 +308,10 @@ impl RuleRefused {
                     "replace the program of {agent} with this release, and restart it"
                 ))
             }
-            "partition-not-death" if self.fact("missing").is_some() => {
-                let who = self.fact("who").unwrap_or("the member");
+            "partition-not-death" if let Some(who) = self.fact("missing").and(self.fact("who")) => {
                 Remedy::Advice(format!(
-                    "start the agent of {who}; if that host is lost, run `quorate declare-dead` or \
-                     `quorate data restore` again, which then proposes to go on without it"
+                    "start the agent of {who}; if that host is lost, a new proposal must list it as \
+                     dead, which `quorate declare-dead` and `quorate data restore` do when repeated"
                 ))
             }
             "left-alone" => {
