@@ -199,7 +199,8 @@ async fn running(session: &Session, cluster: &ClusterStatus) -> Result<Option<Pr
     }
 }
 
-async fn declarations(
+/// Returns the newest `declare-dead` decisions, newest first.
+pub(crate) async fn declarations(
     session: &Session,
     cluster: &ClusterStatus,
 ) -> Result<Vec<Decision>, Failure> {

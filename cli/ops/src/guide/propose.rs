@@ -233,14 +233,23 @@ async fn check_no_new_rival(
     own: &Proposal,
     submit: &Submission,
 ) -> Result<(), Failure> {
-    let Some(known) = &submit.known_proposals else { return Ok(()) };
+    let Some(known) = &submit.known else { return Ok(()) };
     let (kind, target) = (own.kind.as_str(), own.target.to_string());
     for other in read::undecided(session, own.cluster.as_str(), pb::View::Basic).await? {
-        if other.kind == kind && other.target == target && !known.contains(&other.id) {
+        if other.kind == kind && other.target == target && !known.undecided.contains(&other.id) {
             let message =
                 format!("{} has proposed {kind} {target} meanwhile", last(&other.proposer));
             return Err(Failure::known(ErrorCode::ExpectationFailed, message));
         }
+    }
+    // A second restore would give up the writes since the first. A new decision is on the first page.
+    let cluster = pb::ClusterStatus { name: own.cluster.to_string(), ..Default::default() };
+    if own.kind == Kind::DeclareDead
+        && let Some(newest) = read::declarations(session, &cluster).await?.first()
+        && newest.number > known.declared
+    {
+        let message = format!("decision {} has chosen a survivor meanwhile", newest.number);
+        return Err(Failure::known(ErrorCode::ExpectationFailed, message));
     }
     Ok(())
 }

@@ -5,9 +5,26 @@ use std::time::Duration;
 
 use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::Expectations;
+use quorate_proto::planner::Answers;
 
 use super::confirm::Confirm;
 use super::limits::Limits;
+
+/// The proposals and declarations of a cluster that a plan has seen.
+#[derive(Debug, Clone, Default)]
+pub struct Known {
+    /// The ids of the undecided proposals.
+    pub(super) undecided: Vec<String>,
+    /// The number of the newest declaration's decision, or 0.
+    pub(super) declared: u64,
+}
+
+impl Known {
+    pub(super) fn of(answers: &Answers) -> Self {
+        let undecided = answers.proposals.iter().map(|it| it.id.clone()).collect();
+        Self { undecided, declared: answers.declarations.first().map_or(0, |it| it.number) }
+    }
+}
 
 /// The key, the confirmation and the preconditions of one proposal or vote.
 #[derive(Debug, Clone, Default)]
@@ -24,9 +41,9 @@ pub struct Submission {
     pub limits: Limits,
     /// Whether the vote goes to an equal proposal that somebody else has opened a moment earlier.
     pub joins_earlier: bool,
-    /// The undecided proposals that the caller's plan knows. Nothing is opened if another one for the
-    /// same act has come up since, as during a prompt.
-    pub known_proposals: Option<Vec<String>>,
+    /// What the caller's plan knows. Nothing is opened if another proposal for the same act, or a
+    /// declaration, has come up since, as during a prompt.
+    pub known: Option<Known>,
     /// The confirmation that was given in advance.
     pub confirm: Confirm,
     /// How long to follow the decision, or `None` not to.

@@ -17,7 +17,7 @@ for who in ana ben chen; do
 done
 for run in "${RUNS[@]}"; do wait "$run"; done
 holds '[.proposals[] | select(.kind == "declare-dead") | .state]
-    - ["PROPOSAL_STATE_WITHDRAWN"] == ["PROPOSAL_STATE_DECIDED"]' proposal list
+    - ["PROPOSAL_STATE_WITHDRAWN", "PROPOSAL_STATE_SUPERSEDED"] == ["PROPOSAL_STATE_DECIDED"]' proposal list
 eventually says 'proposal create rejoin member:n2' quorate status
 write 1 after
 holds_all 1

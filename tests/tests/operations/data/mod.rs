@@ -77,6 +77,12 @@ fn a_restore_that_waits_for_a_lost_host_says_so_and_is_replaced() {
 }
 
 #[test]
+#[ignore = "a minute; needs etcd, etcdctl, jq and script"]
+fn a_restore_during_a_prompt_is_not_proposed_again() {
+    run("etcd_restore_overlap", "");
+}
+
+#[test]
 #[ignore = "a minute; needs etcd and etcdctl"]
 fn a_watched_etcd_cluster_that_its_owner_has_restored_is_reported_as_restored() {
     run("etcd_watched_restore", "");

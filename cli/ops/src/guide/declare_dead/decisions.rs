@@ -28,7 +28,7 @@ use crate::guide::preflight::{Review, with_cost};
 use crate::guide::propose::propose_after;
 use crate::guide::report::{Next, Place};
 use crate::guide::returns::await_returns;
-use crate::guide::submission::Submission;
+use crate::guide::submission::{Known, Submission};
 use crate::guide::tally::{missing_operators, operators_needed};
 use crate::guide::vote::{approve, withdraw};
 use crate::proposal::{fetch, former};
@@ -77,7 +77,7 @@ impl Guide<'_> {
     pub(super) async fn with_quorum(&mut self) -> Result<Turn, Failure> {
         let charter = self.session.charter().await?;
         let state = Box::pin(read::state(self.session, &charter, &self.cluster)).await?;
-        self.memory.undecided = state.answers.proposals.iter().map(|it| it.id.clone()).collect();
+        self.memory.known = Known::of(&state.answers);
         let context = self.console.options().context;
         let mut renderer = read::renderer(self.session, &state, context.as_deref());
         renderer.is_guided = true;
@@ -260,7 +260,7 @@ impl Guide<'_> {
         let key = Some(self.keys()?.swap_remove(0).0);
         let mut submit = Submission { key, confirm, ..Submission::default() };
         submit.expect.answering = Some(agenda.answering);
-        submit.known_proposals = Some(self.memory.undecided.clone());
+        submit.known = Some(self.memory.known.clone());
         submit.limits = self.args.limits(intent.kind);
         let target = intent.target.clone();
         propose_after(review, intent, &submit, self.console).await?;

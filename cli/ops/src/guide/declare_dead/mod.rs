@@ -43,6 +43,7 @@ use crate::guide::intent::typed_param;
 use crate::guide::limits::Limits;
 use crate::guide::recovery_plan;
 use crate::guide::report::{Next, Place};
+use crate::guide::submission::Known;
 use crate::session::Session;
 
 /// The time for which a failure that usually passes, such as an election, is tried again.
@@ -136,8 +137,8 @@ struct RunMemory {
     false_plans: Vec<CharterId>,
     /// Whether this run has asked for the stopped members' disks.
     has_read_disks: bool,
-    /// The ids of the proposals that were undecided at the start of this turn.
-    undecided: Vec<String>,
+    /// What was proposed and declared at the start of this turn.
+    known: Known,
     /// The id of each proposal whose outcome is awaited, by its target.
     awaited: BTreeMap<String, String>,
     /// The targets for which this run has proposed, or followed a proposal to its end.

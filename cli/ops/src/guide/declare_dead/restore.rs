@@ -27,6 +27,7 @@ use crate::failure::exit::{CommandResult, Exit};
 use crate::guide::console::Console;
 use crate::guide::intent::parse_param;
 use crate::guide::snapshot::Snapshot;
+use crate::guide::submission::Known;
 use crate::guide::tally::operators_needed;
 use crate::proposal::fetch;
 
@@ -49,6 +50,14 @@ pub(super) struct Restore {
     snapshot: Option<Snapshot>,
     member: Option<MemberId>,
     is_again: bool,
+}
+
+impl Restore {
+    /// Returns the digest that the operator has named, or else that of the `stranded` proposal.
+    fn meant(&self, stranded: Option<&Proposal>) -> Option<String> {
+        let proposed = stranded.and_then(backup_of).map(str::to_owned);
+        self.digest.map(|it| it.to_string()).or(proposed)
+    }
 }
 
 /// The options of `data restore` that `declare-dead` lacks.
@@ -159,18 +168,18 @@ impl Guide<'_> {
             return self.conclude_restore(&agenda).await;
         }
         let answers = &state.answers;
-        self.memory.undecided = answers.proposals.iter().map(|it| it.id.clone()).collect();
+        self.memory.known = Known::of(answers);
         let restores = answers.running.iter().chain(&answers.proposals);
         let restores = restores.filter(|it| backup_of(it).is_some());
         // One that waits for a silent agent is replaced, but only by a run that begins afterwards.
         let (stranded, pursued): (Vec<_>, Vec<_>) = restores.partition(|it| state.is_stranded(it));
-        let is_new_run = self.memory.awaited.is_empty() && self.memory.targets.is_empty();
         let stranded = foremost(stranded);
-        let first = foremost(pursued).or(stranded.filter(|_| !is_new_run));
         let target = format!("cluster:{}", self.cluster);
-        let Some(first) = first else {
-            if is_new_run {
-                if let Some(id) = Box::pin(self.done_already(restore, &state, &agenda)).await? {
+        let Some(first) = foremost(pursued) else {
+            if self.memory.awaited.is_empty() && self.memory.targets.is_empty() {
+                let meant = restore.meant(stranded);
+                let done = self.done_already(restore, meant.as_deref(), &state, &agenda);
+                if let Some(id) = Box::pin(done).await? {
                     self.memory.awaited.insert(target.clone(), id);
                     return Box::pin(self.follow(target)).await;
                 }
@@ -181,9 +190,9 @@ impl Guide<'_> {
             if self.memory.awaited.is_empty() {
                 return Err(Failure::known(
                     ErrorCode::ProposalClosed,
-                    "the restore has ended already",
+                    "the restore has ended already, or waits for a silent agent",
                 )
-                .help("`quorate proposal list` shows how"));
+                .help("`quorate proposal list` shows which"));
             }
             return Box::pin(self.follow(target)).await;
         };
@@ -214,6 +223,7 @@ impl Guide<'_> {
     async fn done_already(
         &self,
         restore: &Restore,
+        meant: Option<&str>,
         state: &ClusterState,
         agenda: &Agenda,
     ) -> Result<Option<String>, Failure> {
@@ -227,7 +237,7 @@ impl Guide<'_> {
         let age = Span::from_secs(
             now_ms().saturating_sub(timestamp_ms(last.time.as_ref()).unwrap_or(0)) / 1_000,
         );
-        if !restore.digest.map_or(age < MEANT_FOR, |digest| digest.to_string() == backup) {
+        if !meant.map_or(age < MEANT_FOR, |digest| digest == backup) {
             return Ok(None);
         }
         // The result of that restore says nothing about a cluster that has lived, or failed, since.
@@ -273,8 +283,7 @@ impl Guide<'_> {
                 short(id)
             ));
         }
-        let proposed = stranded.and_then(backup_of);
-        let (survivor, digest) = Box::pin(self.choose(restore, proposed, state)).await?;
+        let (survivor, digest) = Box::pin(self.choose(restore, stranded, state)).await?;
         let declare = state.going_on_from(survivor);
         if let Some(snapshot) = &restore.snapshot {
             Box::pin(snapshot.send(&survivor.status, self.args.limit, self.session, self.console))
@@ -292,11 +301,11 @@ impl Guide<'_> {
         Box::pin(self.open_declaration(intent, saved, charter, agenda)).await
     }
 
-    /// Returns the member that starts first, and the digest of its new data, by default the `proposed` one.
+    /// Returns the member that starts first, and the digest of its new data.
     async fn choose<'s>(
         &self,
         restore: &Restore,
-        proposed: Option<&str>,
+        stranded: Option<&Proposal>,
         state: &'s ClusterState,
     ) -> Result<(&'s Member, String), Failure> {
         let listed = self.session.client.cluster_readings().await?;
@@ -313,11 +322,11 @@ impl Guide<'_> {
         let newest = able.iter().filter_map(|it| offered(it));
         let newest =
             newest.max_by_key(|it| it.restorable_taken.map(|time| (time.seconds, time.nanos)));
-        let digest = restore.digest.map(|it| it.to_string()).or(proposed.map(str::to_owned));
-        let digest = digest.or_else(|| newest.map(|it| it.restorable.clone()));
+        let digest = restore.meant(stranded).or_else(|| newest.map(|it| it.restorable.clone()));
         let survivor = able.into_iter().min_by_key(|it| {
             // Each host may have a store of its own.
-            let has_it = offered(it).is_some_and(|own| Some(&own.restorable) == digest.as_ref());
+            let has_it = offered(it).is_some_and(|own| Some(&own.restorable) == digest.as_ref())
+                || stranded.is_some_and(|proposal| proposal.executors.contains(&it.status.agent));
             let is_out = !it.status.tombstoned_by.is_empty() || it.is_held;
             (is_out, !has_it, it.status.health() != MemberState::Up)
         });
