@@ -17,7 +17,7 @@ use quorate_proto::names::last;
 use quorate_proto::pb::v1::{
     self as pb, Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
 };
-use quorate_proto::planner::{Member, takes_precedence};
+use quorate_proto::planner::{BACKUP, Member, takes_precedence};
 
 use super::confirm::{Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output, Pending};
@@ -249,6 +249,11 @@ async fn check_no_new_rival(
         && newest.number > known.declared
     {
         let message = format!("decision {} has chosen a survivor meanwhile", newest.number);
+        // A guide retries after a failed expectation, and its flags would confirm the second restore.
+        if own.params(BACKUP).next().is_some() {
+            let help = "see `quorate status`, and repeat this command only if it is still needed";
+            return Err(Failure::usage(message).help(help));
+        }
         return Err(Failure::known(ErrorCode::ExpectationFailed, message));
     }
     Ok(())

@@ -326,7 +326,10 @@ impl Guide<'_> {
         let survivor = able.into_iter().min_by_key(|it| {
             // Each host may have a store of its own.
             let has_it = offered(it).is_some_and(|own| Some(&own.restorable) == digest.as_ref())
-                || stranded.is_some_and(|proposal| proposal.executors.contains(&it.status.agent));
+                || stranded.is_some_and(|proposal| {
+                    backup_of(proposal) == digest.as_deref()
+                        && proposal.executors.contains(&it.status.agent)
+                });
             let is_out = !it.status.tombstoned_by.is_empty() || it.is_held;
             (is_out, !has_it, it.status.health() != MemberState::Up)
         });
