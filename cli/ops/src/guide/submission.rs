@@ -41,8 +41,8 @@ pub struct Submission {
     pub limits: Limits,
     /// Whether the vote goes to an equal proposal that somebody else has opened a moment earlier.
     pub joins_earlier: bool,
-    /// What the caller's plan knows. Nothing is opened if another proposal for the same act, or a
-    /// declaration, has come up since, as during a prompt.
+    /// The proposals and declarations that the caller has seen. Nothing is opened if another proposal
+    /// for the same act, or a declaration, has come up since, as during a prompt.
     pub known: Option<Known>,
     /// The confirmation that was given in advance.
     pub confirm: Confirm,

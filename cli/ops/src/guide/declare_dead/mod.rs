@@ -137,7 +137,7 @@ struct RunMemory {
     false_plans: Vec<CharterId>,
     /// Whether this run has asked for the stopped members' disks.
     has_read_disks: bool,
-    /// What was proposed and declared at the start of this turn.
+    /// The undecided proposals and the newest declaration at the start of this turn.
     known: Known,
     /// The id of each proposal whose outcome is awaited, by its target.
     awaited: BTreeMap<String, String>,
